@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// laneConcurrency limits the number of concurrent jobs of each lane (uploads, maintenance, test restores),
+// laneConcurrency limits how many jobs of each kind (uploads, maintenance, test restores) run concurrently,
 // across all databases.
 var laneConcurrency = [lanes]int{laneUpload: 4, laneMaintenance: 2, laneTest: 1}
 
@@ -29,8 +29,9 @@ type Archiver struct {
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
-	// starved holds the tasks that are due but have not started, because their lane is at its concurrency
-	// limit or Reset has paused the archiver. Guarded by mu.
+	// starved holds the tasks that are due but have not started, by kind of work (uploads, maintenance, test
+	// restores). A task waits here while too many jobs of its kind are running, or while Reset pauses the
+	// archiver. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
 	pauses  int        // number of Reset calls that keep jobs from starting; guarded by mu
@@ -46,10 +47,13 @@ type Database struct {
 	tasks     [lanes]*task
 
 	// Guarded by a.mu:
-	plan            *planner
-	forgotten       bool      // the database was removed by Forget
-	seen            time.Time // When the touched flag was set; zero if it is not set.
-	written         int64     // The value that the logged counter had when the last successful upload started.
+	plan      *planner
+	forgotten bool // the database was removed by Forget
+	// seen is when the first commit since the start of the last upload was noticed; zero if there was none.
+	seen time.Time
+	// written is the total size in bytes of the transactions reported to Touch before the last successful
+	// upload started.
+	written         int64
 	errs            [lanes]error
 	snapshotWaiters waiters          // callers waiting for a snapshot
 	flushWaiters    waiters          // callers waiting for an upload to finish
@@ -62,11 +66,14 @@ type Database struct {
 	// Only this database's running upload job uses the next field, so it needs no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
 	// Only this database's running maintenance job uses the following fields, so they need no lock.
-	heal bool // The archive is damaged, so the next snapshot must be read from the live database.
-	// Sizes, by key, of the objects that passed the last restorability check; nil after damage was found.
+	// heal means that the archive is damaged. The next snapshot must then be read from the live database, not
+	// merged from archived objects.
+	heal bool
+	// Sizes, by key, of the objects that passed the last periodic restorability check. It is cleared if such a
+	// check or a test restore finds damage.
 	proven map[string]int64
-	// outline summarizes the objects that a restore needed at the last restorability check. With it, the next
-	// check can list fewer objects. If it is nil, the next check lists all objects.
+	// outline records which objects a restore needed when the archive was last checked. It lets the next check
+	// list fewer objects. If it is nil, the next check lists all objects.
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
@@ -75,8 +82,8 @@ type Database struct {
 	folder folder
 }
 
-// task schedules the jobs of one lane (uploads, maintenance or test restores) for one database. It runs one
-// job at a time.
+// task schedules one kind of work (uploads, maintenance or test restores) for one database. It runs one job at
+// a time.
 type task struct {
 	d       *Database
 	lane    lane
@@ -118,17 +125,17 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		// The database was archived in an earlier term. If it stays idle, no upload will contact the store. So
-		// schedule an early check that the store still has the database, encrypted with the current keys if
-		// encryption is on.
+		// The database was archived in an earlier term. If it stays idle, nothing is uploaded, so a loss of its
+		// archive could go unnoticed for a long time. Schedule an early check that the archive is restorable
+		// and, if encrypted, uses the current keys.
 		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
 	return d
 }
 
-// Forget unregisters a database that is no longer replicated. It does not interrupt running jobs, but
-// callers that wait for one get [ErrUnknown]. It does nothing if a is nil.
+// Forget unregisters a database that is no longer replicated. Its running jobs continue, but callers that are
+// waiting for a job's result get [ErrUnknown]. Forget does nothing on a nil Archiver.
 func (a *Archiver) Forget(name string) {
 	if a == nil {
 		return
@@ -192,8 +199,8 @@ func (a *Archiver) Run(ctx context.Context) error {
 // longWait is how long Run sleeps when nothing is scheduled. New work wakes it earlier.
 const longWait = 1000 * time.Hour
 
-// startDue starts due jobs, up to each lane's concurrency limit, and returns the time until the next queued
-// task is due.
+// startDue starts the jobs that are due, as far as the concurrency limits allow. It returns how long to sleep
+// until more work is due.
 func (a *Archiver) startDue(ctx context.Context, jobs *sync.WaitGroup) time.Duration {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -234,7 +241,9 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	case t.lane == laneTest: // A test restore records its result in the planner itself, so only the waiters are left to notify.
+	// A test restore has already recorded its own result. All that remains is to notify the callers that wait
+	// for it.
+	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
 		if t.d.plan.succeeded(t.lane, j) {
@@ -301,8 +310,8 @@ func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	return a.remove(ctx, s, d, now)
 }
 
-// scheduleLocked puts each task of d in the queue, at the time when the task's next job is due. It skips
-// tasks that are running or waiting for a free slot. It does nothing if d was unregistered.
+// scheduleLocked updates the queue with the times at which the next jobs of database d are due. It leaves alone
+// tasks that are running, or that are due and waiting to start. It does nothing if d was unregistered.
 func (a *Archiver) scheduleLocked(d *Database, now time.Time) {
 	if d.forgotten {
 		return
@@ -373,9 +382,8 @@ type Status struct {
 	Tested   Proof     // the last successful test restore
 	// Current upload and maintenance failures, damage found by a test restore, and overdue checks; nil if none.
 	Err error
-	// Found reports whether this archiver has confirmed in the store that the database is archived, by an
-	// upload, a lookup or a restorability check. If false, TXID comes only from the progress recorded in the
-	// Raft state.
+	// Found reports whether this archiver has seen the database in the store itself, by uploading, finding or
+	// checking its objects. If false, TXID comes only from the progress recorded in the Raft state.
 	Found bool
 }
 

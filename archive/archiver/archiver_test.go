@@ -202,8 +202,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// TestOtherLine discards commits that are already archived, as a recovery from quorum loss can. The next
-// term must archive the new timeline without another snapshot.
+// TestOtherLine checks that archiving continues without another snapshot after archived commits are discarded,
+// as can happen in a recovery from quorum loss. The next primary's commits must be restorable.
 func TestOtherLine(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -16,12 +16,12 @@ var errClocks = errors.New("clocks disagree")
 // retryClocks is how long deletions are postponed before the clocks are compared again.
 const retryClocks = time.Minute
 
-// storeTime returns the current time by the clock that timestamps objects. That is the store's clock or,
-// for a local directory, this host's. The error wraps [errClocks] if Config.Agree rejects the clocks. The
-// caller must then delete nothing, because a wrong clock could make the only copy of the data look expired.
+// storeTime returns the current time by the clock that timestamps objects. That is the store's clock or, for a
+// directory store, this host's. The error wraps [errClocks] if Config.Agree reports that a clock may be wrong.
+// The caller must then delete nothing, because a wrong clock could make the only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	// Read the local clock before calling Agree, so that Agree can detect any clock jump that affected the
-	// reading.
+	// Read the local clock first, because Config.Agree validates the clocks below. In the opposite order, the
+	// clock could jump after the validation, and the wrong time would be used unnoticed.
 	here := time.Now()
 	now, err := store.Now(ctx, s)
 	if err != nil {
@@ -36,8 +36,8 @@ func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, err
 	return now.UTC(), nil
 }
 
-// postponeDeletes suspends both the search for expired objects of d and their deletion for the duration
-// retryClocks.
+// postponeDeletes pauses retention for database d. Until retryClocks has elapsed, the archiver neither searches
+// for expired objects nor deletes them.
 func (a *Archiver) postponeDeletes(d *Database, why error) {
 	// Debug level is enough because the node's status reports the clock problem.
 	a.cfg.Logger.Debug("postponing deletion of expired archive objects", "database", d.name, "retry_in", retryClocks,

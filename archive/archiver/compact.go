@@ -61,7 +61,8 @@ func (a *Archiver) merge(ctx context.Context, s store.Store, d *Database, inputs
 	return nil
 }
 
-// damaged reports whether err means that an object is missing or corrupt.
+// damaged reports whether err is a store or decoding error for an object that is missing, corrupt or in an
+// unsupported LTX version.
 func damaged(err error) bool {
 	return slices.ContainsFunc([]error{layout.ErrManifest, ltxfile.ErrNotLTX, ltxfile.ErrVersion, ltxfile.ErrTruncated,
 		ltxfile.ErrCorrupt, store.ErrNotFound, store.ErrDamaged},

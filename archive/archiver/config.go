@@ -22,11 +22,11 @@ type Log interface {
 
 // Node is the archiver's interface to the primary in which it runs.
 type Node interface {
-	// Store returns the store after verifying that this cluster may write to it. It is called before each job
-	// that uses the store.
+	// Store returns the object store after verifying that this cluster may write to it. The archiver does not
+	// cache the result between jobs.
 	Store(ctx context.Context) (store.Store, error)
-	// Majority waits until the commits made so far to a database are durable on a quorum of voters, and returns
-	// the position after them. It fails if this node is no longer primary.
+	// Majority waits until the transactions logged so far for a database are durable on a quorum of voters, and
+	// returns the position after them. It fails if this node is no longer primary.
 	Majority(ctx context.Context, db string) (walstream.Position, error)
 	// Open opens a consistent view of a database for reading.
 	Open(ctx context.Context, db string) (*Source, error)
@@ -99,9 +99,9 @@ type Config struct {
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
 	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)
-	// Agree returns an error if a clock that decides the age of objects may be wrong. Expired objects are then
-	// not deleted. Agree receives the store's URL and the time on the store's clock, which is zero if the store
-	// has no clock. By default all clocks are trusted.
+	// Agree checks the clocks before the archiver deletes objects by age. If it returns an error, a clock may
+	// be wrong, and the deletion is postponed. Agree receives the store's URL and the store's current time,
+	// which is zero if the store has no clock. By default all clocks are trusted.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// findEnd finds the last archived position that is also in this node's history, and records it in the
-// planner. It searches the folders from newest to oldest for a segment that ends with the same checksum as
-// the log. Later objects may hold commits that were lost in a recovery from quorum loss. If no segment
-// matches, findEnd records nothing, and this term's folder starts with a snapshot.
+// findEnd finds and records the position from which to continue archiving database d. It searches the epochs'
+// folders, newest first, for an object whose database checksum matches this node's log. The archive may extend
+// beyond that object, with commits that a recovery from quorum loss discarded. If nothing matches, findEnd
+// records nothing, and archiving starts with a snapshot.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -59,9 +59,10 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 	return nil
 }
 
-// resume reloads the manifest of this term's folder. The folder already exists if the database was
-// unregistered and registered again in this term, or if a response from the store was lost. The error wraps
-// [ErrForeign] if another node or cluster wrote the manifest.
+// resume loads the manifest of the current epoch's archive folder, if that folder turns out to exist already.
+// This happens if the database was unregistered and registered again in the same epoch. It also happens if an
+// upload reached the store but its response was lost. The error wraps [ErrForeign] if another node or cluster
+// wrote the manifest.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
 	key := a.termFolder(d, s).Manifest()
 	text, err := readManifest(ctx, s, key)
@@ -79,8 +80,8 @@ func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error
 	return nil
 }
 
-// unmerged returns the segments in this term's folder that still await compaction. It skips segments whose
-// metadata is missing or damaged.
+// unmerged returns the segments in the current epoch's archive folder that still await compaction. It skips
+// segments whose metadata is missing or damaged.
 func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (all []object, err error) {
 	f, top, merged := a.termFolder(d, s), layout.Level(len(a.policy().Compaction)), walstream.TXID(0)
 	for l := top; l >= layout.LevelRaw; l-- {
@@ -98,7 +99,9 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 			if err == nil {
 				c, err = layout.ParseContents(described.Meta)
 			}
-			if damaged(err) { // Skip the segment. Repairing damage is the job of the restorability check.
+			// Leave a missing or damaged segment out of the result. The periodic check of the archive is
+			// responsible for repairs.
+			if damaged(err) {
 				continue
 			}
 			if err != nil {
@@ -110,9 +113,11 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// findEndInFolder returns the last archived position in the epoch's folder that is also in this node's
-// history. The result has a zero position if there is none. To save requests, it starts from the position in
-// lastReport if that position is in this folder and matches the log.
+// findEndInFolder searches one epoch's archive folder for the last position that matches this node's log. The
+// result has a zero position if there is none.
+//
+// The lastReport argument is the archive progress recorded in the Raft state. If its position is in this folder
+// and matches the log, the search starts there, which saves requests.
 func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
@@ -143,9 +148,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// No segment matches this node's log, so the segments belong to another timeline. Fail if they are in this
-	// epoch's own folder and reach at least as far as the log, because a restore would choose them over this
-	// node's commits.
+	// No segment in this folder matches this node's log, so assume that they hold a different history. That is
+	// an error if the folder belongs to the current epoch and reaches at least as far as the log. A restore
+	// would then choose those segments over this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("find the last archived position of %s: %w: "+
 			"%s holds another timeline up to transaction %d", d.name,
@@ -154,9 +159,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	return archiveEnd{}, nil
 }
 
-// newestConfirmed returns the end of the last segment whose database checksum matches this node's log, or
-// the zero value if none does. The segments must be sorted by their last TXID. A binary search suffices,
-// because if a segment matches, the earlier ones are on the same timeline.
+// newestConfirmed searches for the last segment whose database checksum matches this node's log. It returns the
+// end of that segment, or the zero value if it finds none. The segments must be sorted by their last TXID. The
+// search is binary: it assumes that the matching segments come before all others.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd
@@ -171,7 +176,8 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 			}
 			return archiveEnd{}, err
 		}
-		// The segment was copied without its metadata, so its checksum is unknown. Treat it as a mismatch.
+		// The segment was copied without its metadata, so its database checksum is unknown. Assume that it does
+		// not match this node's log, and search the earlier segments.
 		if layout.Lost(o.Meta) {
 			high = try
 			continue

@@ -28,21 +28,21 @@ const (
 type lane int
 
 const (
-	laneUpload      lane = iota // jobUpload, jobReport
+	laneUpload      lane = iota // uploads of new transactions, and progress reports to the cluster
 	laneMaintenance             // compaction, snapshots, restorability checks, finding and deleting expired objects
-	laneTest                    // jobTest
+	laneTest                    // test restores
 	lanes
 )
 
-// A failed job is retried with a backoff from retryFirst to retryLongest. A deletion that the store denied
-// is retried after retryDenied.
+// A failed upload or maintenance job is retried with a backoff that doubles from retryFirst to retryLongest. A
+// deletion that the store denied is retried after retryDenied.
 const (
 	retryFirst   = time.Second
 	retryLongest = time.Minute
 	retryDenied  = time.Hour
 )
 
-// object is a segment or snapshot that was written in this term.
+// object describes a segment or snapshot that this primary uploaded.
 type object struct {
 	layout.Segment
 	layout.Contents
@@ -57,9 +57,10 @@ type planner struct {
 
 	// When the database was first seen to need an upload job, usually because of a commit; zero if it needs none.
 	dirty          time.Time
-	flushRequested bool            // Flush or Reset was called, so the next upload does not wait for the segment interval.
-	folder         walstream.Epoch // epoch of the folder in which the archive ends
-	// Position of the last archived transaction that is in this node's history; zero if not yet known.
+	flushRequested bool // Flush or Reset was called, so the next upload does not wait for the segment interval.
+	// folder identifies, by epoch, the archive folder that holds the last archived transaction.
+	folder walstream.Epoch
+	// Position of the last archived transaction that matches this node's log; zero if not yet known.
 	archived walstream.Position
 	at       time.Time // Commit time of the last archived transaction.
 	// The last transaction for which Archiver.Keep requested an exact restore point; 0 if none. A segment must
@@ -71,18 +72,21 @@ type planner struct {
 	due     []time.Time // For each compaction level, when its next merge is due; zero if it has nothing to merge.
 
 	// When the newest snapshot was created or, if that is unknown, when this planner was created.
-	snapshot    time.Time
-	snapshotPos walstream.Position // position of this term's newest snapshot
-	changed     bool               // This planner has archived transactions that the newest snapshot lacks.
-	sweepAt     time.Time          // When to next search for expired objects; zero if not scheduled.
-	proveAt     time.Time          // When the next restorability check is due; zero if nothing is archived.
-	proven      Proof              // the last successful restorability check
-	tests       testState          // state of test restores
-	// A test restore found damage, so the next snapshot must be read from the live database.
+	snapshot time.Time
+	// snapshotPos is the position of the last snapshot uploaded since this planner was created.
+	snapshotPos walstream.Position
+	changed     bool      // This planner has archived transactions that the newest snapshot lacks.
+	sweepAt     time.Time // When to next search for expired objects; zero if not scheduled.
+	proveAt     time.Time // When the next restorability check is due; zero if none is scheduled.
+	proven      Proof     // the last successful restorability check
+	tests       testState // state of test restores
+	// A test restore found damage in the archive. Snapshots are normally merged from archived objects, so the
+	// next one must be read from the live database instead.
 	distrusted bool
 	// When to upload a snapshot to repair an unrestorable archive; zero if no repair is scheduled.
 	healAt time.Time
-	// Backoff before the next repair snapshot, should the archive be found unrestorable again.
+	// How long to wait before uploading a repair snapshot the next time that the archive turns out to be
+	// unrestorable.
 	healWait       time.Duration
 	deletes        []Range
 	removeAt       time.Time // Earliest time at which a pending deletion may run.
@@ -92,8 +96,9 @@ type planner struct {
 	wanted         bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
 	wantedTXID     walstream.TXID // the requested snapshot must include this transaction
 
-	failures   [lanes]int
-	lastFailed [lanes]job // the job that failed last in each lane
+	failures [lanes]int
+	// lastFailed is the job that failed most recently, for each group of jobs (uploads, maintenance).
+	lastFailed [lanes]job
 	retry      [lanes]time.Time
 }
 
@@ -117,8 +122,8 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 	return s
 }
 
-// next returns the job that is due in lane l. If none is due, it returns jobNone and the next due time,
-// which is zero if nothing is scheduled.
+// next returns the job that is due in the given group of jobs (uploads, maintenance or test restores). If none
+// is due, it returns jobNone and the time at which to ask again. That time is zero if nothing is scheduled.
 func (s *planner) next(l lane, now time.Time) (job, time.Time) {
 	if now.Before(s.retry[l]) {
 		return jobNone, s.retry[l]
@@ -143,7 +148,8 @@ type candidate struct {
 	at  time.Time
 }
 
-// candidates returns the jobs of a lane with their due times, in priority order.
+// candidates returns the jobs of one group (uploads, maintenance or test restores) with their due times, in
+// priority order.
 func (s *planner) candidates(l lane) []candidate {
 	switch l {
 	case laneUpload:
@@ -187,8 +193,9 @@ func (s *planner) reportAt() time.Time {
 // longAgo is the due time of a job that should run immediately.
 var longAgo = time.Unix(0, 0)
 
-// removeDue returns when expired objects are next due to be deleted. Deletions must first be reported to
-// the cluster, so it returns the zero time if none has been reported.
+// removeDue returns when expired objects are next due to be deleted. A deletion may run only after it is
+// recorded in the Raft state. If no pending deletion is recorded there, removeDue returns the zero time, which
+// means not scheduled.
 func (s *planner) removeDue() time.Time {
 	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.lastReport.Deletes, r) }) {
 		return time.Time{}
@@ -223,14 +230,14 @@ func (s *planner) requestFlush(now time.Time) {
 	s.flushRequested = true
 }
 
-// found records that the archive is complete up to pos on this node's timeline, and ends in the given
-// epoch's folder.
+// found records pos as the last archived position. The other arguments are the epoch of the archive folder that
+// holds pos, and the commit time at pos.
 func (s *planner) found(folder walstream.Epoch, pos walstream.Position, at time.Time) {
 	s.folder, s.archived, s.at = folder, pos, at
 }
 
-// resume queues unmerged segments that were found in this term's folder. It does nothing if the planner
-// already has pending segments.
+// resume queues for compaction the given segments, which were uploaded earlier in this epoch but not yet
+// merged. It does nothing if any segments are already queued.
 func (s *planner) resume(waiting []object, now time.Time) {
 	if slices.ContainsFunc(s.pending, func(all []object) bool { return len(all) > 0 }) {
 		return
@@ -253,8 +260,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records that an upload has finished. dirty is when the first commit after the start of that
-// upload was seen, or zero if there was none.
+// caughtUp records that an upload job has succeeded. The dirty argument is when the first commit after the
+// start of that job was noticed, or zero if there was none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
@@ -292,8 +299,9 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that the input segments were merged into o. The policy may limit how long the inputs are
-// retained after that. If so, compacted schedules a search for expired objects for when they expire.
+// compacted records that the input segments were merged into o. If the policy keeps merged segments of that
+// level for a limited time, compacted also schedules a search for expired objects. The search is due by the end
+// of that time.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -342,7 +350,9 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		s.sawCommit(now) // A snapshot needs to know where the archive ends. Schedule an upload job, which looks that up.
+		// A snapshot needs the last archived position, which is not known yet. Act as if there was a commit:
+		// that schedules an upload job, which looks up the position.
+		s.sawCommit(now)
 	}
 }
 
@@ -357,7 +367,7 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	}
 }
 
-// report returns the current report for the cluster.
+// report returns the database's current archive progress and pending deletions, to be stored in the Raft state.
 func (s *planner) report() Report {
 	r := s.lastReport
 	if !s.archived.IsZero() {
@@ -372,12 +382,13 @@ func (s *planner) report() Report {
 	return r
 }
 
-// reported records that r was published to the cluster.
+// reported records that the progress report r was stored in the Raft state.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// swept records the result of a search for expired objects. It adds the expired ranges to the pending
-// deletions, up to maxDeletes, and skips ranges that are already covered. The argument next is when more
-// objects will expire, or zero if none will until more are written.
+// swept records the result of a search for expired objects. It adds each range of expired objects to the
+// pending deletions, unless the range is already covered or maxDeletes are pending. It also schedules another
+// search for the time at which more objects expire. If that time (the next argument) is zero, no search is
+// scheduled.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -397,11 +408,11 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable returns, in ranges, the pending deletions that may run now: they were reported to the cluster,
-// and their grace period has passed. The argument now must come from the store's clock.
-//
-// The result void lists deletions that are dated in the future because a clock ran ahead. The caller must
-// discard them. The result next is the delay until more deletions may be ready.
+// removable determines which pending deletions may run. The time passed in must come from the store's clock.
+// The three results are:
+//   - the deletions that may run: they are recorded in the Raft state, and their grace period has passed
+//   - the deletions that the caller must discard, because a clock that ran ahead dated them in the future
+//   - the delay until more deletions may be ready
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -425,12 +436,13 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 	s.removeAt = next
 }
 
-// deleteDenied records that the store refused a deletion for lack of permission, and suspends deletions for
-// the duration retryDenied. Other jobs are unaffected.
+// deleteDenied records that the store refused a deletion for lack of permission. It suspends the deletion of
+// expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// failed records a failed job and delays its lane with exponential backoff. A failed maintenance job may
-// indicate damage, so a restorability check becomes due, unless a repair snapshot is already scheduled.
+// failed records that job j failed, and delays all jobs of its group (uploads or maintenance) with exponential
+// backoff. A failed maintenance job may indicate damage, so a restorability check becomes due, unless a repair
+// snapshot is already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)
@@ -440,9 +452,9 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded records that job j succeeded, and clears the retry delay of its lane. It reports whether the
-// caller may clear the lane's error too. The caller may not if j is a restorability check and the error came
-// from another job, because that job may still be failing.
+// succeeded records that job j succeeded, and clears the retry delay of its group (uploads or maintenance). It
+// reports whether the caller should also clear the group's last error. The result is false if j is a
+// restorability check and the error came from another job, which may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

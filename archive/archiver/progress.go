@@ -16,28 +16,29 @@ import (
 type Report struct {
 	// Version is the format version, set by [Report.Encode]. Older reports omit it.
 	Version  int                `json:"v,omitempty"`
-	Epoch    walstream.Epoch    `json:"epoch"`    // epoch of the folder that holds TXID
+	Epoch    walstream.Epoch    `json:"epoch"`    // epoch of the archive folder that holds TXID
 	TXID     walstream.TXID     `json:"txid"`     // last archived transaction
 	Checksum walstream.Checksum `json:"checksum"` // database checksum at TXID
 	Time     time.Time          `json:"time"`     // commit time of TXID
 	// when the newest snapshot was created or, if that is unknown, when archiving resumed
 	Snapshot time.Time `json:"snapshot,omitzero"`
-	// A transaction passed to Archiver.Keep that is not archived yet; 0 if none. A segment must end exactly
-	// there.
+	// The transaction at which Archiver.Keep requested a restore point, if it is not archived yet; otherwise 0.
+	// A segment must end exactly at this transaction.
 	Keep    walstream.TXID `json:"keep,omitzero"`
 	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
 	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
 	Tested  Proof          `json:"tested,omitzero"`   // the last successful test restore
 }
 
-// Range identifies expired objects: those in one level of a folder that end at or before Max. It is
-// comparable.
+// Range identifies expired objects in one epoch's archive folder. It covers the objects of one level that end
+// at or before Max, or the entire folder. Ranges are comparable.
 type Range struct {
-	Epoch walstream.Epoch `json:"epoch"` // epoch of the folder
+	Epoch walstream.Epoch `json:"epoch"` // epoch of the archive folder that holds the objects
 	Level layout.Level    `json:"level"`
 	Max   walstream.TXID  `json:"max"`
-	At    time.Time       `json:"at"` // when the deletion was decided
-	// Folder selects the entire folder, including its manifest. Level and Max are then zero.
+	At    time.Time       `json:"at"` // when the archiver decided to delete these objects
+	// Folder means that the epoch's entire folder is to be deleted, including its manifest. Level and Max are
+	// then zero.
 	Folder bool `json:"folder,omitempty"`
 }
 
@@ -69,7 +70,7 @@ func (r Report) Encode() (json.RawMessage, error) {
 const reportVersion = 1
 
 // ParseReport is the inverse of [Report.Encode]. Empty input yields the zero report. The error wraps
-// [layout.ErrVersion] if a later version of lsnode wrote the report.
+// [layout.ErrVersion] if the report's format is newer than this binary supports.
 func ParseReport(b json.RawMessage) (Report, error) {
 	var r Report
 	if len(b) == 0 {

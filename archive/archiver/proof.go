@@ -16,18 +16,19 @@ type Proof struct {
 }
 
 const (
-	// proofGrace is how long a restorability check may be overdue before the archive counts as failing. A test
-	// restore may be overdue by proofGrace or by its own interval, whichever is longer.
+	// proofGrace is how long the quick, periodic check of an archive may be overdue before the archive counts
+	// as failing. It is also the minimum grace period for the full test restore.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval limits how often an idle database reports its checks to the cluster. If a check ends
-	// at the same transaction as the last reported one, it is reported only after this interval.
+	// proofReportInterval limits how often an idle database's restorability checks and test restores are
+	// reported to the cluster. A result with the same TXID as the last reported one triggers a report only
+	// after this interval.
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the restorability check (due at least daily) or the test restore is overdue by
-// more than its grace period. Neither counts as due before since, the earliest time at which a node could
-// have run them. A check or test that has never succeeded is not an error, because the report may come from
-// an earlier version or from a new archive.
+// Expired returns an error if the archive's restorability check (due at least daily) or its test restore is
+// overdue by more than a grace period. The since argument is the earliest time at which a node could have run
+// them; neither counts as due before then. A check or test that has never succeeded is not an error, because
+// the report may come from an earlier version or from a new archive.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("restorability check", proveIdle, proofGrace, since, now),
@@ -56,8 +57,8 @@ func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If one
-// has never succeeded, its interval counts from when the planner was created.
+// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If no
+// time of a success is recorded for one of them, its interval counts from the creation of the planner.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

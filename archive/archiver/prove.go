@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// proveAfter is the longest scheduled delay between an upload and the next restorability check.
+	// proveAfter is the delay with which an upload schedules a check that the archive is restorable.
 	proveAfter = 15 * time.Second
 	// proveFirst is the delay before the first restorability check of a database that was archived in an
 	// earlier term. It grows by proveFirstEach for each registered database, so that a failover with many
@@ -25,8 +25,8 @@ const (
 	// low.
 	proveIdleEach = time.Hour
 	proveIdle     = 24 * time.Hour
-	// fullListInterval is how often a restorability check lists all of a database's objects. Checks in between
-	// list only the objects that the previous check's restore plan used, and newer ones.
+	// fullListInterval is how often a restorability check lists all of a database's objects. To save requests
+	// in a large archive, the checks in between may skip old objects that a restore does not need.
 	fullListInterval = time.Hour
 	// An archive that cannot be restored is repaired with a new snapshot. If that does not help, further
 	// snapshots follow with a backoff that doubles from healFirst to healLongest.
@@ -75,8 +75,9 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
-// expectedEnd returns the last transaction that was archived, by this primary or an earlier one. It returns
-// zero if this node's log does not have that transaction with the same checksum.
+// expectedEnd returns the TXID that a restore from an intact archive should reach: the last one archived by
+// this primary or an earlier one. It returns zero if this node's log does not have that transaction with the
+// same checksum.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -164,8 +165,9 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		// The snapshot is due to be uploaded again, but the end of the archive is not known yet. Schedule an
-		// upload job, which looks it up.
+		// The idle database's snapshot is old and must be renewed. That needs the last archived position, which
+		// is not known yet. Act as if there was a commit: that schedules an upload job, which looks up the
+		// position.
 		s.sawCommit(now)
 	}
 }
@@ -177,8 +179,8 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		// The snapshot needs to know where the archive ends. Schedule an upload job, which looks that up even if
-		// the database is idle.
+		// The repair snapshot scheduled above needs the last archived position, which is not known yet. Act as
+		// if there was a commit: that schedules an upload job, which looks up the position.
 		s.sawCommit(now)
 	}
 }

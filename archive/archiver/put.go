@@ -55,18 +55,21 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 	return nil
 }
 
-// folder tracks the manifest and the parent of the archive folder that the current epoch writes for one
-// database.
+// folder holds the state of the archive folder into which this primary uploads one database. It tracks the
+// folder's manifest, and the point at which the folder continues an earlier epoch's folder.
 type folder struct {
-	mu          sync.Mutex
-	parent      archiveEnd // The point in an earlier epoch's folder from which this folder continues. Guarded by mu.
-	hasManifest bool       // The manifest is known to be stored. Guarded by mu.
-	// The encoded manifest. It never changes within an archive once it was built or loaded. Guarded by mu.
+	mu sync.Mutex
+	// parent is the archived position, in an earlier epoch's folder, after which this folder's transactions
+	// start. Guarded by mu.
+	parent      archiveEnd
+	hasManifest bool // The manifest is known to be stored. Guarded by mu.
+	// The encoded manifest; nil until it is built or loaded. The bytes are reused for every upload of the
+	// manifest, until Reset starts a new archive. Guarded by mu.
 	text []byte
 }
 
-// ensureManifest stores the folder's manifest if necessary. It must be called before any other object is
-// written to the folder.
+// ensureManifest stores the manifest of the current epoch's archive folder, unless it is known to be stored. It
+// must be called before any other object is written to the folder.
 func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Database, pageSize uint32) (err error) {
 	f := &d.folder
 	f.mu.Lock()
@@ -115,9 +118,9 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent records e as the point in an earlier epoch from which this folder continues. It changes nothing
-// once an upload of the manifest, which names the parent, has been attempted. It reports whether the folder
-// now continues from e.
+// setParent makes the current epoch's archive folder start after the given position in an earlier epoch's
+// folder. The manifest records that position, so setParent changes nothing once the manifest has been built or
+// loaded. It reports whether the folder now starts after the given position.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -127,7 +130,8 @@ func (f *folder) setParent(e archiveEnd) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// pendingParent returns the parent epoch, and reports whether the folder has a parent but no manifest yet.
+// pendingParent returns the earlier epoch whose archive folder this folder continues. The boolean is true if
+// there is such an epoch and this folder's manifest has not been built or loaded yet.
 func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -168,10 +172,10 @@ func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error
 	return text, nil
 }
 
-// archiveEnd is the point at which an archived segment or snapshot of this node's timeline ends, in any
-// epoch's folder. The zero value means that none was found.
+// archiveEnd is the position at the end of an archived segment or snapshot, from which this primary can
+// continue the archive. The zero value means that no such position was found.
 type archiveEnd struct {
-	epoch walstream.Epoch // epoch of the folder
+	epoch walstream.Epoch // epoch of the archive folder that holds pos
 	pos   walstream.Position
 	at    time.Time // commit time at pos
 }

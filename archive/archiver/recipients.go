@@ -16,9 +16,10 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot if the restore plan uses a folder that was encrypted for other
-// recipients (public keys) than the current ones. After that snapshot, the new keys alone can restore the
-// database. The request is made only once for d.
+// snapshotForNewRecipients requests a snapshot if the archive's encryption recipients (public keys) have
+// changed. After that snapshot, the new keys alone can restore the database. It detects a change by checking
+// each archive folder that the given restore plan reads. Later calls for the same database do not repeat the
+// request.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

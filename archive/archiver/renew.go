@@ -24,9 +24,10 @@ func (s *planner) renewAt() time.Time {
 const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
-// overwritten, so it uploads a spare copy, deletes the old snapshot, uploads the new one and deletes the
-// spare. The archive is restorable at every step. If the store denies the deletion, the old snapshot and
-// the spare both remain.
+// overwritten, so it first uploads the new snapshot under a temporary key. It then deletes the old snapshot,
+// uploads the new one under the final key, and deletes the temporary copy. A restore can use either key, so a
+// snapshot is available at every step. If the store denies the deletion, the old snapshot and the temporary
+// copy both remain.
 func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
 	termDir := a.termFolder(d, s)
@@ -39,7 +40,7 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	// An interrupted attempt may have left a spare copy.
+	// An interrupted replacement of this snapshot may have left its temporary copy behind.
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}

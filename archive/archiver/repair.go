@@ -49,9 +49,9 @@ func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Databa
 	return nil
 }
 
-// repair rebuilds a missing or damaged segment from the log, or rewrites this epoch's manifest from memory.
-// In an earlier epoch's folder it adds missing segments but does not replace damaged ones. The error wraps
-// [compose.ErrGap] if the object cannot be rebuilt; a snapshot never can.
+// repair rebuilds a missing or damaged segment from the log, or rewrites the current epoch's manifest from
+// memory. In an earlier epoch's folder it adds missing segments but does not replace damaged ones. It cannot
+// rebuild snapshots. The error wraps [compose.ErrGap] if the object cannot be rebuilt.
 func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
 	own := folder == a.termFolder(d, s)
@@ -93,8 +93,8 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 }
 
 // firstMissing returns the first segment to rebuild for a missing TXID range, which may have spanned several
-// segments. If those segments still await compaction, the planner knows their boundaries, and the result
-// keeps them.
+// segments. If the lost segments were still queued for compaction, their boundaries are known, and the result
+// has the original boundaries.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

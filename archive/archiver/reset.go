@@ -28,7 +28,8 @@ func (a *Archiver) Reset(ctx context.Context, prepare func(context.Context) erro
 	return nil
 }
 
-// forgetProgress pauses the archiver, calls prepare and resets all databases. It returns their names.
+// forgetProgress pauses the archiver, waits for running jobs and calls prepare. If prepare succeeds, it
+// discards the record of what was archived for each database, and returns the databases' names.
 func (a *Archiver) forgetProgress(ctx context.Context, prepare func(context.Context) error) (names []string, err error) {
 	a.addPause(1)
 	defer a.addPause(-1)
@@ -65,9 +66,9 @@ func (a *Archiver) idle() bool {
 	return a.running == [lanes]int{}
 }
 
-// resetLocked forgets what was archived and schedules an upload, which inspects the store again. Requests for
-// a snapshot or a restore point stay pending. Callers that wait for a test restore get errReset. No job may
-// be running.
+// resetLocked forgets what was archived and schedules an upload, which inspects the store again. Requests for a
+// snapshot or a restore point stay pending. Callers that wait for a test restore get errReset. The caller must
+// ensure that no job is running.
 func (d *Database) resetLocked(now time.Time) {
 	old := d.plan
 	d.plan = newPlanner(old.policy, Report{}, now)

@@ -7,10 +7,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Keep makes a segment end at txid, so that a restore can stop exactly there even if more transactions are
-// logged before the upload. txid must be the last logged transaction, and the transaction passed to the
-// previous call must already be archived. Keep does not wait for the store. It reports the restore point to
-// the cluster, so that the next primary honors it after a failover.
+// Keep creates a restore point at txid, which must be the last logged transaction. It makes a segment end
+// there, so that a restore can stop exactly at txid even if more transactions are logged before the upload.
+//
+// Keep does not wait for the upload. It reports the restore point to the cluster, so that the next primary
+// honors it after a failover. Only one restore point can be pending: a new one replaces an earlier one that is
+// not archived yet.
 func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
 	a.mu.Lock()
 	d := a.databases[name]
@@ -24,8 +26,9 @@ func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) e
 	return a.publishReport(ctx, d)
 }
 
-// segmentLimit returns the last TXID that the next segment may contain, when the archive ends at from and is
-// to reach goal. That is the TXID of goal, unless a restore point requested by Keep lies between the two.
+// segmentLimit returns the last TXID that the next segment may contain. Its arguments are the last archived
+// position and the position to archive up to. The result is normally goal.TXID. If a requested restore point
+// lies between the two positions, the segment must end there instead.
 func (a *Archiver) segmentLimit(d *Database, from, goal walstream.Position) walstream.TXID {
 	a.mu.Lock()
 	defer a.mu.Unlock()

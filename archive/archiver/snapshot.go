@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// snapshot uploads a snapshot of the last archived state. It builds the snapshot by merging the archive's
-// own objects, which also verifies them. If they are damaged beyond repair, it takes a snapshot of the live
-// database at its current position instead.
+// snapshot uploads a snapshot of the last archived state. It builds the snapshot by merging the archive's own
+// objects, which also verifies them. If the archive turns out to be unusable, or was found to be so earlier, it
+// reads the live database at its current position instead.
 func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	defer func() {
 		if err != nil {
@@ -67,12 +67,12 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot may have to replace an existing snapshot of the same
-// transaction. That is the case if the database is unchanged and no snapshot was requested. A snapshot is
-// then due only because the existing one is too old or damaged.
+// prepareSnapshot reports whether the next snapshot is a renewal, which may have to replace an old or damaged
+// snapshot of the same transaction. A snapshot is a renewal if the database is unchanged and no snapshot was
+// requested.
 //
-// If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is read from the
-// live database.
+// If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is read from the live
+// database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -17,9 +17,9 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// limit is the highest TXID that a restore of the current history may read from this folder. It is 0 if
-	// that history does not include the folder, which is then neither the newest folder nor one of its
-	// ancestors.
+	// limit is the highest TXID that a restore may read from this epoch's folder. A restore starts at the
+	// newest folder and follows each folder's link to the earlier one that it continues. The limit is 0 if
+	// those links never lead to this folder.
 	limit walstream.TXID
 }
 
@@ -56,9 +56,10 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 	return folders, nil
 }
 
-// setChainLimits sets how far a restore may read each folder. The newest folder has no limit. Each of its
-// ancestors is usable up to the earliest point at which a descendant branches off. Other folders keep the
-// limit 0.
+// setChainLimits sets the highest TXID that a restore may read from each epoch's folder. The newest folder is
+// readable in full. Each folder names a parent, the earlier folder that it continues. A folder on that chain of
+// parents is readable up to the earliest point at which a later one branches off. Any other folder keeps the
+// limit 0, which means that restores do not use it.
 func setChainLimits(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
@@ -69,13 +70,13 @@ func setChainLimits(folders []*epochFolder) {
 	}
 }
 
-// sweepable returns the expired objects of a database and the time when more will expire. That time is zero
-// if nothing will expire until objects are added.
-//
-// The newest snapshot that is older than the retention period is kept, and everything before it expires. A
-// segment that was merged into a higher level expires once it is older than its level's Policy.Detail
-// duration. A folder that is neither the newest nor one of its ancestors expires once everything in it is
-// older than the retention period.
+// sweepable returns the expired objects of a database and the time when more will expire. That time is zero if
+// nothing will expire until objects are added. The rules are:
+//   - Of the snapshots older than the retention period, the newest is kept. Everything before it expires.
+//   - A segment that was merged into a larger one expires sooner, at the age that Policy.Detail sets for its
+//     level.
+//   - An epoch's folder that is not part of the current history expires once everything in it is older than the
+//     retention period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -98,8 +99,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old reports whether t is at least the given duration in the past. If not, it brings the next search
-// (w.next) forward to the moment when t reaches that age, unless the search is due earlier.
+// old reports whether an object written at time t has reached the given age. If not, old makes sure that the
+// next search for expired objects is due no later than the moment when it does.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -111,8 +112,9 @@ func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	return false
 }
 
-// base reports whether f contains a usable snapshot older than the retention period. If so, it expires the
-// objects of f that the newest such snapshot supersedes.
+// base looks in folder f for the newest usable snapshot that is older than the retention period, and reports
+// whether there is one. That snapshot makes the folder's earlier objects unnecessary, so base marks them as
+// expired.
 func (w *sweep) base(f *epochFolder) bool {
 	for _, sn := range slices.Backward(f.levels[layout.LevelSnapshot]) {
 		if sn.Max > f.limit || !w.old(sn.Written, w.policy.Retention) {
@@ -137,9 +139,9 @@ func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	}
 }
 
-// merged marks segments as expired if they were merged into a higher level and are older than their level's
-// Policy.Detail duration. The expired range always ends where a higher-level segment ends, so that a
-// restore can continue from that segment with the remaining ones.
+// merged finds the segments of f that were already merged into larger ones. It marks them as expired once they
+// reach the age that Policy.Detail sets for their level. The expired range always ends where a larger segment
+// ends, so that a restore can continue from there with the remaining small segments.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -169,8 +171,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// An object that starts at TXID 1 is a copy of the entire database, like a snapshot, so it does not count
-		// as a merged segment.
+		// Ignore an object that starts at TXID 1. It is a copy of the entire database, not a result of
+		// compaction, so it does not make smaller segments expire.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -178,9 +180,10 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder marks the entire folder f as expired once its newest object is older than the retention period. If
-// based is true, f expires immediately. The caller sets based if a later folder has a snapshot older than the
-// retention period, which makes f unnecessary.
+// folder decides whether one epoch's entire archive folder has expired, and records it if so. Normally that
+// happens once the folder's newest object is older than the retention period. If the based argument is true,
+// the folder expires immediately. The caller passes true if a later folder has a snapshot older than the
+// retention period, which makes this folder unnecessary.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
@@ -193,8 +196,8 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 	}
 }
 
-// sweep finds expired objects and records them in the planner, so that the next report announces their
-// deletion.
+// sweep finds the expired objects of database d and queues them for deletion. The queued deletions are recorded
+// in the Raft state with the next progress report, before any of them runs.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {

@@ -19,8 +19,8 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// last is the last successful test restore, possibly under an earlier primary. Its At is cleared after damage
-	// is repaired, so that another test runs soon.
+	// last is the last successful test restore, possibly under an earlier primary. If a later test finds
+	// damage, the repair snapshot clears the field last.At, so that another test runs soon.
 	last    Proof
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure

@@ -75,9 +75,9 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 	return d.plan.archived
 }
 
-// uploadSegment uploads one segment that starts after the position from and ends at goal or earlier. slow
-// is how long the previous upload took. A retry uses the same boundaries and therefore the same bytes, so
-// it recognizes an earlier attempt that did reach the store.
+// uploadSegment uploads one segment with the transactions after the last archived position (the from argument),
+// up to goal at most. The slow argument is the duration of the previous upload. A retry uses the same
+// boundaries and therefore the same bytes, so it recognizes an earlier attempt that did reach the store.
 func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
 	slow time.Duration) (err error) {
 	until := a.segmentLimit(d, from, goal)
@@ -136,14 +136,14 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 	return nil
 }
 
-// collect adds logged transactions to c, starting after the position from and ending with the TXID until.
-// Except when retrying an upload, it stops early at the policy's size limit or time span. It returns the
-// position and commit time of the last transaction added.
+// collect adds the logged transactions for one segment to c. They start after from.TXID and end no later than
+// the until argument. Except when retrying an upload, collect stops early at the policy's size limit or time
+// span. It returns the position and commit time of the last transaction added.
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	// Commits at or after the time full go into the next segment. It is set when the first transaction is
-	// added.
+	// The variable full is the segment's cutoff time: commits at or after it go into the next segment. The
+	// cutoff is computed when the first transaction is added.
 	policy, full := a.policy(), time.Time{}
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
@@ -205,7 +205,7 @@ func (a *Archiver) fromDatabase(ctx context.Context, d *Database) (*ltxfile.File
 	return f, layout.Contents{Epoch: pos.Epoch, Post: pos.Checksum, Time: src.Time}, nil
 }
 
-// putSnapshot uploads a snapshot to this term's folder.
+// putSnapshot uploads a snapshot to the current epoch's archive folder.
 func (a *Archiver) putSnapshot(ctx context.Context, s store.Store, d *Database, f *ltxfile.File,
 	c layout.Contents) (object, error) {
 	if err := a.ensureManifest(ctx, s, d, f.Header.PageSize); err != nil {

@@ -82,8 +82,9 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	return err
 }
 
-// lastChecked returns the named database, or nil if it is not registered. It also returns the result of the
-// database's last restorability check, extended with the sizes of the objects uploaded since.
+// lastChecked returns the named database, or nil if it is not registered. It also returns what the next
+// restorability check can reuse: the last check's result, plus the sizes of the objects uploaded since. The
+// next check need not open objects whose size it knows.
 func (a *Archiver) lastChecked(name string) (*Database, checked) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
