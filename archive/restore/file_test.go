@@ -21,7 +21,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
-// smallArchive returns a small archive, its test world and a plan for its newest state.
+// smallArchive builds a small archive in memory. It returns the store, the expected database contents (a
+// World), and a plan that restores the newest state.
 func smallArchive(t *testing.T) (*store.Memory, *archivetest.World, *restore.Plan) {
 	t.Helper()
 	st := store.NewMemory(nil)
@@ -243,7 +244,8 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 		if b, err := os.ReadFile(path); err != nil || !bytes.Equal(b, w.At(1, 3)) {
 			t.Fatalf("round %d: %d bytes are not the database: %v", round, len(b), err)
 		}
-		// Overwrite the file, so that the next round passes only if its own restore survives.
+		// Overwrite the restored file. Otherwise the next iteration could lose its restore in the power failure
+		// and still find the expected content.
 		write(t, path, "something else")
 	}
 }

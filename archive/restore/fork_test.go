@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// If an archive has several timelines, a restore uses the newest one by default and the one of Target.Epoch
-// otherwise.
+// After a failover, the archive can hold commits that the new primary does not have. A restore follows the
+// newest epoch by default, and Target.Epoch selects another epoch's history.
 func TestRestoreOfAnotherLine(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)

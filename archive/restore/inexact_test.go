@@ -15,12 +15,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A plan for a time reports whether it may lack earlier commits, and names the restore points on both sides.
+// A restore to a point in time can miss commits made just before that time, because segments are applied whole.
+// The plan must report this and name the restore points before and after the time.
 func TestInexact(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\n30s 2-6\nraw 7-7 8-8\nepoch 2 parent 1 branch 8\nraw 9-10 13-14")
 	for _, tt := range []struct {
-		// the target time is just after transaction "after"; want and next are the expected restore points around it
+		// The target time is half a second after the commit whose TXID is in the first field. The second field
+		// is the expected restore point. The third is the following restore point that an inexact plan must
+		// report, or 0.
 		after, want, next walstream.TXID
 		inexact           bool
 	}{{1, 1, 6, true}, {5, 1, 6, true}, {6, 6, 0, false}, {7, 7, 0, false}, {9, 8, 10, true}, {11, 10, 0, true}} {
@@ -72,7 +75,8 @@ func (k keepsDirectories) List(ctx context.Context, prefix, after string, delimi
 	}
 }
 
-// Empty directories are neither epochs nor databases, but a folder that lost only its manifest is an error.
+// Empty directories in the store are not mistaken for epochs or databases. But if an epoch's directory has
+// segments and no manifest, planning a restore fails.
 func TestEmptyDirectories(t *testing.T) {
 	memory := store.NewMemory(nil)
 	archivetest.Build(t, memory, "app", "epoch 2\nsnapshot 1\nraw 2-3\nepoch 3 parent 2 branch 3\nsnapshot 4\nraw 5-6")

@@ -117,7 +117,8 @@ func TestCheckComparesObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked, err := source.Check(t.Context(), 1, nil)
-	// The foreign segment disagrees with the snapshot, the next epoch's segment and that epoch's manifest.
+	// Expect three problems. The segment taken from the other database has checksums that conflict with the
+	// snapshot, with epoch 2's segment and with epoch 2's manifest.
 	if err != nil || len(checked.Problems) != 3 {
 		t.Errorf("%v %v", checked, err)
 	}

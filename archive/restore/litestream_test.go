@@ -50,7 +50,8 @@ func newLitestream(t *testing.T) *litestream {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = l.s3.Stop() })
-	t.Setenv("AWS_CA_BUNDLE", "") // Litestream fails with a CA bundle and needs none here
+	// Clear the custom CA bundle. Litestream fails if one is set, and these tests need none.
+	t.Setenv("AWS_CA_BUNDLE", "")
 	for _, entry := range s3server.Env() {
 		name, value, _ := strings.Cut(entry, "=")
 		t.Setenv(name, value)
@@ -58,14 +59,14 @@ func newLitestream(t *testing.T) *litestream {
 	return l
 }
 
-// in returns a copy of l for a subtest.
+// in returns a copy of l that reports failures to the subtest t.
 func (l *litestream) in(t *testing.T) *litestream {
 	sub := *l
 	sub.t = t
 	return &sub
 }
 
-// urls returns the URL of a replica in lsnode's syntax and in Litestream's.
+// urls returns the URL of the named test store twice: in lsnode's syntax and in Litestream's.
 func (l *litestream) urls(kind, name string) (ours, theirs string) {
 	if kind == "directory" {
 		u := "file://" + filepath.Join(l.dir, name)
@@ -90,7 +91,8 @@ func (l *litestream) restore(url string, args ...string) []byte {
 	return b
 }
 
-// replicate runs "litestream replicate" on a database while change modifies it.
+// replicate runs "litestream replicate" on the database at path, calls the change callback, and then stops
+// Litestream.
 func (l *litestream) replicate(path, url string, change func()) {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), 5*time.Minute)
@@ -189,7 +191,8 @@ func TestRestoreWhatLitestreamReplicated(t *testing.T) {
 	}
 }
 
-// awaitMore waits until a replica has at least n objects.
+// awaitMore waits until Litestream has uploaded enough that st holds at least n objects. It fails the test
+// after a minute.
 func awaitMore(t *testing.T, st store.Store, n int) {
 	t.Helper()
 	for limit := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {

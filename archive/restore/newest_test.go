@@ -23,9 +23,9 @@ func TestNewest(t *testing.T) {
 		first, second string // archivetest scripts for the two destinations
 		fault         [2]store.Fault
 		target        walstream.TXID
-		want          string // the destination expected to win
+		want          string // the destination that Newest must pick
 		txid          walstream.TXID
-		rest          string // expected substring of the other destination's error
+		rest          string // expected text in the error of the destination that is not picked
 	}{
 		{name: "the second is behind", first: twoEpochs, second: short, want: "first", txid: 20},
 		{name: "the first is behind", first: short, second: twoEpochs, want: "second", txid: 20},
@@ -78,7 +78,8 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-// If an object turns out to be damaged during a restore, Use restarts the restore from another destination.
+// If an object turns out to be damaged during a restore, Point.Use restarts the restore from another
+// destination.
 func TestUse(t *testing.T) {
 	var places []restore.Place
 	for _, url := range []string{"first", "second", "third"} {
@@ -118,7 +119,7 @@ func TestUse(t *testing.T) {
 	}
 }
 
-// If a download hangs, Use switches to another destination. It waits longer before it switches if that
+// If a download hangs, Point.Use switches to another destination. It waits longer before switching if the other
 // destination has only an older state.
 func TestUseStalledDownload(t *testing.T) {
 	const long, short = "epoch 1\nsnapshot 1\nraw 2-5 6-9", "epoch 1\nsnapshot 1\nraw 2-5"
@@ -166,8 +167,8 @@ func TestUseStalledDownload(t *testing.T) {
 	}
 }
 
-// If one of two destinations hangs, the search calls OnWait and then OnTimeout for it, and still returns the
-// databases of the other.
+// If one of two destinations hangs, Search.Databases still returns the databases of the healthy one. It reports
+// the hanging destination to the OnWait callback and then to OnTimeout.
 func TestSearchSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		silent, healthy := store.NewMemory(nil), store.NewMemory(nil)

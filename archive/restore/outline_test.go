@@ -38,7 +38,7 @@ type busyArchive struct {
 	st    *store.Memory
 	epoch walstream.Epoch
 	end   walstream.TXID
-	done  map[layout.Level]walstream.TXID // last TXID in each level
+	done  map[layout.Level]walstream.TXID // highest TXID covered at each compaction level
 }
 
 func (b *busyArchive) put(s layout.Segment) {
@@ -48,7 +48,8 @@ func (b *busyArchive) put(s layout.Segment) {
 	}
 }
 
-// begin starts an epoch that branches at the end of the previous one.
+// begin starts a new epoch that continues from the last transaction. For the first epoch it also writes a
+// snapshot.
 func (b *busyArchive) begin() {
 	m := layout.Epoch{Version: layout.Version, Cluster: "c", Database: "app", Epoch: b.epoch + 1, Node: "n", Created: time.Unix(1, 0).UTC(), PageSize: 4096, Parent: b.epoch, Branch: b.end}
 	text, err := m.Encode()
@@ -87,8 +88,9 @@ func (b *busyArchive) work() {
 	}
 }
 
-// PlanNewest with the previous call's outline must return the same plan as a full listing, while listing
-// far fewer objects. This must also hold after new epochs, snapshots and lost objects.
+// PlanNewest must return the same plan as Source.Plan while listing far fewer objects. It saves work by using
+// an Outline, a record of where the previous plan's objects are. The plans must also match after new epochs,
+// new snapshots and the loss of objects.
 func TestPlanFromOutline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -129,7 +131,9 @@ func TestPlanFromOutline(t *testing.T) {
 		if (err == nil) != (gotErr == nil) || err == nil && got.TXID != plan.TXID {
 			t.Fatalf("round %d: %v, %v; with everything looked at %v, %v", i, got, gotErr, plan, err)
 		}
-		if err != nil { // The deletion left a gap. Add a snapshot, as the archiver would, so that the test can continue.
+		// No restore is possible, because an object that this test deleted left a gap. Add a snapshot, as the
+		// archiver would, so that the test can continue.
+		if err != nil {
 			b.put(layout.Segment{Level: layout.LevelSnapshot, Min: 1, Max: b.end})
 			before = nil
 			continue

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// randomChain returns a chain of one to three folders with objects of random ranges.
+// randomChain returns the folders of one to three consecutive epochs, newest first. Their objects cover random
+// TXID ranges.
 func randomChain(rng *rand.Rand) Chain {
 	var c Chain
 	branch := walstream.TXID(0)
@@ -58,8 +59,8 @@ func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps
 		return boundary, 0, 0
 	}
 	reached := map[walstream.TXID]int{base: 1}
-	// Each round extends the known sequences of objects by one. A shortest sequence uses each object at most
-	// once, so this many rounds suffice.
+	// Compute the fewest objects needed to reach each TXID, as in the Bellman-Ford algorithm. A shortest path
+	// uses each object at most once, so one pass per object suffices.
 	for range counts {
 		for _, o := range counts {
 			for at, n := range reached {

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// restorePoints agrees with MakePlan on random archives with gaps and overlapping segments.
+// Chain.restorePoints returns exactly the TXIDs to which MakePlan can restore. The test uses random archives
+// with gaps and overlapping segments.
 func TestRestorePoints(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -36,7 +37,8 @@ func TestRestorePoints(t *testing.T) {
 	}
 }
 
-// An outline covers the levels that a policy with more than three compaction intervals writes.
+// Restore planning must not miss segments at compaction levels above the default three. An Outline selects the
+// objects to list for the next plan, so it must include level 5 if a segment is there.
 func TestOutlineOfHighLevels(t *testing.T) {
 	f := &Folder{Objects: []Object{
 		{Segment: layout.Segment{Level: 5, Min: 2, Max: 9}},

@@ -164,7 +164,7 @@ func TestPlanReadsTheFewest(t *testing.T) {
 	}
 }
 
-// short formats a plan as the epoch/level/range of each object.
+// short formats the objects of a plan as a space-separated list of abbreviated keys; see shortKey.
 func short(p *restore.Plan) string {
 	var all []string
 	for _, s := range p.Steps {
@@ -173,7 +173,8 @@ func short(p *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// shortKey formats "app/EPOCH/LEVEL/MIN-MAX.ltx" as epoch/level/range.
+// shortKey abbreviates the key "app/EPOCH/LEVEL/MIN-MAX.ltx" to "EPOCH/LEVEL/MIN-MAX" in decimal. For a
+// snapshot it omits MIN.
 func shortKey(key string) string {
 	parts := strings.FieldsFunc(strings.TrimSuffix(key, ".ltx"), func(r rune) bool { return r == '/' || r == '-' })
 	if len(parts) != 5 {
@@ -189,7 +190,7 @@ func shortKey(key string) string {
 	return parts[1] + "/" + parts[2] + "/" + parts[3] + "-" + parts[4]
 }
 
-// inMemory restores into memory.
+// inMemory restores the database to the target and returns its content without writing a file.
 func inMemory(t *testing.T, st store.Store, source *restore.Source, target restore.Target) ([]byte, restore.Result, error) {
 	t.Helper()
 	plan, err := source.Plan(t.Context(), target)

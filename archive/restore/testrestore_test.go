@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A corrupt byte in the middle of a snapshot does not affect the listing, header or trailer. Prove misses
-// it, and a test restore finds it.
+// Source.Test, a trial restore, finds a corrupt byte in the middle of a snapshot. The quick check Source.Prove
+// misses that byte, because it does not read the pages.
 func TestTest(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "app", archivetest.Options{Pages: 300, Seed: 4}, "epoch 1\nsnapshot 5\nraw 6-7 8-9")
@@ -34,7 +34,7 @@ func TestTest(t *testing.T) {
 	}
 }
 
-// getHookStore calls its reads function with the key before each Get.
+// getHookStore wraps a store and calls a hook with the key before each Get.
 type getHookStore struct {
 	store.Store
 	reads func(key string)
@@ -45,7 +45,8 @@ func (d *getHookStore) Get(ctx context.Context, key string, offset, length int64
 	return d.Store.Get(ctx, key, offset, length)
 }
 
-// An object that is deleted during a test restore causes an error only if no other object covers it.
+// A test restore succeeds although an object is deleted while it runs, provided that another object holds the
+// same transactions. Otherwise it fails with ErrMissing.
 func TestTestWhileDeleted(t *testing.T) {
 	for _, needed := range []bool{false, true} {
 		st := store.NewMemory(nil)

@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestTrail checks the plans that Next returns for various replica positions and archive contents.
+// Trail.Next plans which archived objects bring a replica up to date. TestTrail checks these plans for various
+// replica positions and archive contents.
 func TestTrail(t *testing.T) {
 	const after = "epoch 1\nsnapshot 1\nraw 2-3 4-5\n"
 	for _, tt := range []struct {
@@ -23,7 +24,7 @@ func TestTrail(t *testing.T) {
 		script string
 		epoch  walstream.Epoch // epoch and txid are the replica's position
 		txid   walstream.TXID
-		want   string // levels and ranges of the plan; empty for no plan
+		want   string // the plan's objects as LEVEL:MIN-MAX; empty if no plan is expected
 		why    error  // expected reason for a full restore
 	}{
 		{"no copy", after, 0, 0, "9:1-1 0:2-3 0:4-5", restore.ErrNoCopy},
@@ -53,7 +54,9 @@ func TestTrail(t *testing.T) {
 				at = archivetest.Build(t, store.NewMemory(nil), "app", tt.script).Position(1, tt.txid)
 			}
 			trail := restore.NewTrail(restore.NewSource(st, "app"))
-			for range 2 { // The second call uses what the Trail has cached and must return the same plan.
+			// Plan twice. The second call uses the Trail's cached view of the archive and must return the same
+			// plan.
+			for range 2 {
 				plan, why, err := trail.Next(t.Context(), at)
 				if got := steps(plan); err != nil || got != tt.want || !errors.Is(why, tt.why) {
 					t.Fatalf("%q, %v, %v; want %q, %v", got, why, err, tt.want, tt.why)
@@ -73,8 +76,8 @@ func steps(plan *restore.Plan) string {
 	return strings.Join(all, " ")
 }
 
-// A Trail finds new segments, snapshots and epochs, and polling an idle archive takes two list requests
-// and one request for the last object.
+// A Trail, which polls an archive for a replica, notices new segments, snapshots and epochs. While the archive
+// is idle, each poll costs two list requests and one HEAD request.
 func TestTrailAtRest(t *testing.T) {
 	requests := map[store.Kind]int{}
 	count := func(r store.Request) { requests[r.Kind]++ }
@@ -121,8 +124,8 @@ func atRest(t *testing.T, st store.Store, requests map[store.Kind]int) {
 	}
 }
 
-// A Trail follows a Litestream replica incrementally. If the local position is beyond the replica's end, as
-// after Litestream was reinitialized, the Trail plans a full restore.
+// A Trail plans incremental updates of a local database from a Litestream backup. If the local database is
+// ahead of the backup, as after Litestream was reinitialized, the Trail plans a full restore.
 func TestTrailOfReplica(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.New(t, st, "", archivetest.Options{Litestream: true}, "raw 1-1 2-4\nsnapshot 4\nraw 5-7")
@@ -143,7 +146,8 @@ func TestTrailOfReplica(t *testing.T) {
 	}
 }
 
-// Neither an archive that ends before the replica nor one that has vanished counts as "up to date".
+// Trail.Next must not report that a replica is up to date if the archive is older than the replica or has
+// vanished. It returns an error in both cases.
 func TestTrailNeedsEvidence(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "archive")
 	st, err := dir.New(root, nil)

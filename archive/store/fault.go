@@ -10,13 +10,13 @@ import (
 // Fault describes a failure to inject into a [Memory] store. The zero value matches every call and has no
 // effect.
 type Fault struct {
-	// These fields select the calls that the fault applies to.
+	// Kind, Key, Skip and Times select the calls that the fault applies to.
 	Kind  Kind   // Request kind to match; empty matches all kinds. Replace counts as KindPut.
 	Key   string // path.Match pattern for the key (for List, the prefix); empty matches all
 	Skip  int    // number of matching calls to let through first
-	Times int    // Number of calls to affect after the skipped ones; 0 means unlimited.
+	Times int    // number of matching calls to affect after the first Skip; 0 means unlimited
 
-	// These fields set the effect. They can be combined.
+	// Err, Lost, Delay and Cut set the effect of the fault. They can be combined.
 	Err   error         // returned without performing the operation
 	Lost  error         // returned after performing a write or delete, to simulate a lost response
 	Delay time.Duration // wait before the operation, cut short if the context is canceled

@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// These limits apply to every store, so that input accepted by one is accepted by all. S3 limits keys to
-// 1024 bytes including the archive's prefix, and file systems limit names to 255.
+// These size limits, in bytes, apply to every kind of store. S3 limits a key to 1024 bytes including the
+// archive's prefix, and file systems limit each name in a path to 255.
 const (
 	MaxKey     = 512
 	maxSegment = 200

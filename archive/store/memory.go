@@ -271,7 +271,7 @@ func (o memoryObject) describe(key string) Object {
 type memoryReader struct {
 	ctx  context.Context
 	rest []byte
-	end  error // returned when rest is exhausted; nil means io.EOF
+	end  error // error to return after the last byte; nil means io.EOF
 }
 
 func (r *memoryReader) Read(p []byte) (int, error) {

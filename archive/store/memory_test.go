@@ -57,8 +57,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// unconditionalStore is a store that ignores the write condition of Put if puts is set, and of Replace if
-// replaces is set.
+// unconditionalStore is a store that ignores write conditions. Its puts field makes Put overwrite an existing
+// object, and its replaces field makes Replace ignore the version.
 type unconditionalStore struct {
 	*store.Memory
 	puts, replaces bool

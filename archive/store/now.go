@@ -21,7 +21,8 @@ func Now(ctx context.Context, s Store) (time.Time, error) {
 	if err == nil || errors.Is(err, ErrNotFound) {
 		_, err = s.Replace(ctx, clockKey, o.Version, nil, nil)
 	}
-	// ErrChanged means that another node has just written the object, so its modification time is current too.
+	// Read the server's time from the object's modification time. ErrChanged is harmless: another node has just
+	// written the object, so the modification time is still fresh.
 	if err == nil || errors.Is(err, ErrChanged) {
 		o, err = s.Stat(ctx, clockKey)
 	}

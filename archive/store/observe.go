@@ -10,13 +10,12 @@ import (
 // Kind is the category under which a request to a store is billed and counted.
 type Kind string
 
-// The request kinds. A store that is not based on HTTP requests, such as a directory, counts each method call
-// as one request.
+// The request kinds. The directory and SFTP stores count each method call as one request.
 const (
 	KindPut    Kind = "put"    // writes an object or part, or starts, completes or aborts a multipart upload
-	KindGet    Kind = "get"    // reads content
+	KindGet    Kind = "get"    // reads an object's content
 	KindHead   Kind = "head"   // reads an object's attributes
-	KindList   Kind = "list"   // reads one page of a listing
+	KindList   Kind = "list"   // lists objects; on S3 and Azure, one page of a listing
 	KindDelete Kind = "delete" // deletes one or more objects
 )
 
@@ -29,12 +28,13 @@ type Request struct {
 	Sent     int64 // Bytes of content sent, excluding headers.
 	Received int64
 	Duration time.Duration
-	// The request's error; nil on success and for the expected outcomes ErrExists, ErrChanged and ErrNotFound.
+	// Err is the request's error. It is nil on success and for expected outcomes such as a missing object or a
+	// failed write condition.
 	Err error
 }
 
-// Observer is called after every request, including retries. It is called concurrently and must not block.
-// A nil Observer is valid and does nothing.
+// Observer is called after each request to a store. The S3 and Azure stores report each retry as a separate
+// request. An Observer is called concurrently and must not block. A nil Observer is valid and does nothing.
 type Observer func(Request)
 
 // unexpected returns err, or nil if err is ErrNotFound, ErrExists or ErrChanged, which are normal outcomes.
@@ -52,11 +52,11 @@ func (o Observer) Observe(kind Kind, sent, received int64, start time.Time, err 
 	}
 }
 
-// Listing builds the iterator for a [Store].List method. It validates prefix and calls walk, which must
-// pass each object to yield and stop if yield returns false. An error from walk is yielded last.
+// Listing builds the iterator for a [Store].List method. It validates prefix and calls the walk function, which
+// must pass each object to yield and stop if yield returns false. An error from the walk is yielded last.
 //
-// The entire walk is reported to the observer o as one request, so a store that reports its own requests
-// passes nil.
+// The entire walk is reported to the observer o as one request. A store that reports each of its HTTP requests
+// or pages itself passes a nil observer.
 func Listing(prefix string, o Observer, walk func(yield func(Object, error) bool) error) iter.Seq2[Object, error] {
 	return func(yield func(Object, error) bool) {
 		if err := CheckPrefix(prefix); err != nil {

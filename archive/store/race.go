@@ -12,14 +12,15 @@ import (
 
 // barrier makes concurrent writes wait for each other after each has sent part of its body.
 type barrier struct {
-	pending  atomic.Int32 // Number of writes that have not called PartSent yet.
+	pending  atomic.Int32 // number of racing writes that have yet to send the first part of their body
 	released chan struct{}
 }
 
 type barrierKey struct{}
 
-// withBarrier returns a context that forces the given number of writes to overlap, provided that the store
-// calls [PartSent].
+// withBarrier returns a context that makes the given number of concurrent writes overlap. Each write that uses
+// the context pauses partway through its upload until the others have got as far. The store must cooperate by
+// calling [PartSent] at that point.
 func withBarrier(ctx context.Context, writes int) context.Context {
 	m := &barrier{released: make(chan struct{})}
 	m.pending.Store(int32(writes))
@@ -30,15 +31,16 @@ func withBarrier(ctx context.Context, writes int) context.Context {
 // parts and call [PartSent] between them, so that the racing writes overlap.
 func InParts(ctx context.Context) bool { return ctx.Value(barrierKey{}) != nil }
 
-// PartSent blocks until the other writes that share ctx have also sent the first part of their bodies,
-// barrierTimeout expires, or ctx is canceled. It returns immediately if ctx does not come from [CheckRace].
+// PartSent pauses an upload partway, so that the concurrent writes of [CheckRace] overlap. A store calls it
+// after sending the first part of the body. It blocks until the competing write has got as far, a timeout
+// expires, or ctx is canceled. It returns immediately if ctx does not come from CheckRace.
 func PartSent(ctx context.Context) {
 	m, _ := ctx.Value(barrierKey{}).(*barrier)
 	if m == nil {
 		return
 	}
 	switch pending := m.pending.Add(-1); {
-	case pending < 0: // All expected writes have already arrived, so this is a retry. It need not wait.
+	case pending < 0: // The racing writes have already been released, so this upload is a retry and need not pause.
 		return
 	case pending == 0:
 		close(m.released)
@@ -52,7 +54,8 @@ func PartSent(ctx context.Context) {
 }
 
 const (
-	// barrierDelay gives the server time to evaluate the conditions of all writes in flight.
+	// barrierDelay is how long the racing writes stay paused once all have sent part of their body. It gives
+	// the server time to evaluate each write's If-Match or If-None-Match header before any write completes.
 	barrierDelay = 50 * time.Millisecond
 	// barrierTimeout limits how long PartSent waits for the other racing writes. They may never call PartSent
 	// if the server rejected them before they sent their bodies.
@@ -60,8 +63,8 @@ const (
 	// races is how many times CheckRace runs its test with two concurrent writers, because a faulty server may
 	// pass once by chance.
 	races = 3
-	// raceBodySize is the size of each write. A smaller body could sit in buffers and not reach the server in
-	// two parts.
+	// raceBodySize is the size of each write in CheckRace. The writes overlap only if the server receives the
+	// first half of each body while the upload is paused. A smaller half could stay in a send buffer.
 	raceBodySize = 64 << 10
 )
 

@@ -25,8 +25,8 @@ var (
 	ErrDenied = errors.New("the store denies access")
 	// ErrNoBucket means that the bucket or container does not exist.
 	ErrNoBucket = errors.New("bucket does not exist")
-	// ErrNotMounted means that the directory is not the one that holds the archive, for example because its disk is
-	// not mounted. Objects that appear to be missing may still exist.
+	// ErrNotMounted means that the store's directory is missing or does not hold the archive, for example
+	// because its disk is not mounted. Objects that appear to be missing may still exist.
 	ErrNotMounted = errors.New("the archive directory is empty or missing; check that its disk is mounted; " +
 		`if the disk was replaced by an empty one, run "lsnode snapshot DB --new-disk" on the primary`)
 	// ErrUnconditional means that the store accepts conditional writes but ignores the condition. Such a store
@@ -66,8 +66,8 @@ func Pause(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Meta is the metadata stored with an object. Keys consist of lower-case letters, digits and hyphens, and
-// values of printable ASCII. The total size is limited to 2 KiB.
+// Meta is the metadata stored with an object. Keys consist of lower-case letters, digits and hyphens. Values
+// are printable ASCII without leading or trailing spaces. The total size is limited to 2 KiB.
 type Meta map[string]string
 
 // MetaTime is the metadata key for the time of a segment's last commit. The value is RFC 3339 with
@@ -78,13 +78,13 @@ const MetaTime = "litestream-timestamp"
 type Object struct {
 	Key  string
 	Size int64
-	// Modified is the time of the write by the store's clock. In a directory, Put sets it to the object's
-	// MetaTime, if there is one.
+	// Modified is the time of the write. On S3 and Azure it comes from the server's clock. In a directory the
+	// writer sets it, and Put uses the time under the metadata key [MetaTime] if there is one.
 	Modified time.Time
 	// Version is an opaque value, such as an ETag, that changes when the content changes. Pass it to Replace to
 	// overwrite only this version. List may leave it empty.
 	Version string
-	Meta    Meta // nil in List results
+	Meta    Meta // List may leave it nil
 }
 
 // Query encodes the parameters as a URL query, omitting those with empty values.
@@ -124,24 +124,25 @@ type Store interface {
 	// has the given version. An empty version requires that the object does not exist. On success the write is
 	// durable and Replace returns the new version.
 	//
-	// ErrChanged means that the version differed. This call may have changed it, if a response was lost and the
-	// request was retried.
+	// ErrChanged means that the object had a different version. The cause may be this call's own write, if a
+	// response was lost and the request was retried.
 	Replace(ctx context.Context, key, version string, content []byte, meta Meta) (string, error)
 
 	// Get returns a reader for length bytes of an object starting at offset. A negative length reads to the
 	// end. The returned Object describes the entire object. If the object is shorter than offset+length, the
-	// reader ends early without an error. An interrupted read resumes automatically, and fails with ErrChanged
-	// if the object has changed in the meantime.
+	// reader ends early without an error. A store that uses a network resumes an interrupted read
+	// automatically. The read fails with ErrChanged if the object has changed in the meantime.
 	Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, Object, error)
 
 	// Stat returns an object's attributes and metadata.
 	Stat(ctx context.Context, key string) (Object, error)
 
-	// List iterates in ascending key order over the objects whose keys start with prefix and are greater than
-	// the argument after. It fetches results incrementally. Iteration stops after an error.
+	// List iterates in ascending key order over the objects whose keys start with prefix. It skips keys that
+	// are less than or equal to the "after" argument. It fetches results incrementally. Iteration stops after
+	// an error.
 	//
-	// If delimited is set, keys that contain a "/" after the prefix are grouped like files in a subdirectory:
-	// each common prefix up to and including that "/" is yielded once, as an Object with only Key set.
+	// If delimited is set, keys that contain a "/" after the prefix are grouped like files in a subdirectory.
+	// Each common prefix, up to and including that "/", is yielded once as an Object with only Key set.
 	List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[Object, error]
 
 	// Delete removes objects. Deleting an object that does not exist is not an error.

@@ -28,7 +28,8 @@ func login(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_in": 3599, "access_token": %q}`, azuretest.Token)
 }
 
-// discovery is a fake OpenID configuration endpoint that points to login.
+// discovery is a fake OpenID configuration endpoint. It directs the client to the fake token endpoint on the
+// same server.
 func discovery(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"issuer": "%[1]s/v2.0", "authorization_endpoint": "%[1]s/oauth2/v2.0/authorize", "token_endpoint": "%[1]s/oauth2/v2.0/token"}`,
 		"https://"+r.Host+"/tenant")
@@ -44,8 +45,8 @@ func appService(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, `{"token_type": "Bearer", "expires_on": "%d", "access_token": %q}`, time.Now().Add(time.Hour).Unix(), azuretest.Token)
 }
 
-// Account keys, SAS tokens, connection strings, client secrets, and workload and managed identities work over
-// TLS. Wrong or missing credentials yield an error that contains no secret.
+// Each kind of credential works: account key, SAS token, connection string, client secret, workload identity
+// and managed identity. Wrong or missing credentials yield an error that contains no secret.
 func TestCredentials(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/"+azuretest.Account+"/", azuretest.New())

@@ -26,17 +26,18 @@ type Options struct {
 	Container string
 	Prefix    string // prepended to all keys; no leading or trailing "/"; may be empty
 	Account   string // defaults to the account in the environment
-	Endpoint  string // blob service URL; defaults to the one in the environment, then to Azure's
+	Endpoint  string // blob service URL; defaults to the connection string's, then to the account's public URL
 
-	// Attempts is the maximum number of times a request is sent. The default is 6, which takes about 10 s
-	// including backoff.
+	// Attempts is the maximum number of times a request is sent. The default is 6, which adds up to about 13 s
+	// of backoff.
 	Attempts int
 	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
 	// Timeout is how long a request may stall without sending or receiving a byte. The default is 60 s.
 	Timeout time.Duration
-	// PartSize is the block size, and the size of the largest object that Put uploads in a single request. The
-	// default is 16 MiB. Larger blocks are used if an object would need more than 50,000.
+	// PartSize is the size of the blocks in which Put uploads a large object. An object up to this size is sent
+	// in a single request. The default is 16 MiB. Put uses larger blocks if an object would need more than
+	// 50,000 of them.
 	PartSize int64
 
 	Observer store.Observer // may be nil
@@ -99,8 +100,9 @@ func New(o Options) (*Store, error) {
 	return &Store{client: client, options: o}, nil
 }
 
-// retryOptions returns the retry policy, which uses the SDK's list of retryable statuses. It honors
-// Retry-After, and returns the error instead if the requested delay exceeds MaxBackoff.
+// retryOptions returns the retry policy for storage requests. The SDK decides which HTTP statuses to retry, and
+// honors the Retry-After header. If that header asks for more than MaxBackoff, the request fails without a
+// retry.
 func retryOptions(o Options) policy.RetryOptions {
 	r := policy.RetryOptions{MaxRetries: int32(o.Attempts - 1), RetryDelay: 300 * time.Millisecond,
 		MaxRetryDelay: o.MaxBackoff}

@@ -18,8 +18,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/storetest"
 )
 
-// TestMain replaces all Azure variables with the fake server's credentials, so that no test can contact a
-// metadata service. It trusts the test TLS certificate through SSL_CERT_FILE, as a user would.
+// TestMain clears the Azure environment variables and sets the fake server's credentials, so that the host's
+// settings cannot direct a test to a real service. It trusts the test TLS certificate through SSL_CERT_FILE, as
+// a user would.
 func TestMain(m *testing.M) { os.Exit(run(m)) }
 
 func run(m *testing.M) int {

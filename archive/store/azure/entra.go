@@ -39,7 +39,8 @@ func entra(env func(string) string) (azcore.TokenCredential, error) {
 	application, options := client != "" && tenant != "", tokenOptions(tokenTransport())
 	var c credential
 	var err error
-	// Instance discovery is disabled because it contacts Azure's public cloud, whichever authority is configured.
+	// The credentials below disable instance discovery, the SDK's check that the configured login server is
+	// trustworthy. That check contacts Azure's public cloud even if the login server is elsewhere.
 	switch {
 	case strings.EqualFold(env("AZURE_TOKEN_CREDENTIALS"), "ManagedIdentityCredential"):
 		c.source, err = managedIdentity(client)
@@ -61,8 +62,8 @@ func entra(env func(string) string) (azcore.TokenCredential, error) {
 	return c, nil
 }
 
-// managedIdentity returns a credential for the host's managed identity. If the host has several, client
-// selects one by its ID.
+// managedIdentity returns a credential for the host's managed identity. If the host has several identities, the
+// client argument selects one by its client ID.
 func managedIdentity(client string) (azcore.TokenCredential, error) {
 	via := tokenTransport()
 	via.Proxy = nil // Identity endpoints have local addresses, which a proxy cannot reach.
@@ -73,7 +74,8 @@ func managedIdentity(client string) (azcore.TokenCredential, error) {
 	return azidentity.NewManagedIdentityCredential(o)
 }
 
-// tokenOptions limits the retries of a token request to less than a minute; the SDK's defaults take several.
+// tokenOptions returns the SDK options for token requests. They limit a request and its retries to less than a
+// minute. With the SDK's defaults, the retries can take minutes.
 func tokenOptions(via *http.Transport) azcore.ClientOptions {
 	return azcore.ClientOptions{Transport: direct{via}, Retry: policy.RetryOptions{
 		MaxRetries: 3, TryTimeout: 10 * time.Second, RetryDelay: 800 * time.Millisecond, MaxRetryDelay: 5 * time.Second,
@@ -92,7 +94,7 @@ func (f tokenFile) read(context.Context) (string, error) {
 	return strings.TrimSpace(string(text)), nil
 }
 
-// credential wraps an SDK credential. It shortens the errors to one line, and wraps [store.ErrDenied] if a
+// credential wraps an SDK credential and shortens its errors to one line. An error wraps [store.ErrDenied] if a
 // retry cannot help.
 type credential struct {
 	source azcore.TokenCredential
@@ -101,7 +103,9 @@ type credential struct {
 
 // GetToken implements [azcore.TokenCredential].
 func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) (azcore.AccessToken, error) {
-	if c.file != "" { // Check the file here, because the SDK reports a read error only as text.
+	// Read the Kubernetes token file before the SDK does. The SDK keeps only the text of a read error, so the
+	// error could not be classified as ErrDenied.
+	if c.file != "" {
 		if _, err := c.file.read(ctx); err != nil {
 			return azcore.AccessToken{}, fmt.Errorf("%w: %w", store.ErrDenied, err)
 		}
@@ -118,7 +122,8 @@ func (c credential) GetToken(ctx context.Context, o policy.TokenRequestOptions) 
 func tokenError(err error) error {
 	failed, ok := errors.AsType[*azidentity.AuthenticationFailedError](err)
 	if !ok {
-		// The error has another type if the credential is unavailable, as on a host without a managed identity.
+		// An error other than AuthenticationFailedError means that the credential is unusable, as on an Azure
+		// virtual machine without a managed identity. A retry cannot help.
 		return fmt.Errorf("%w: %s", store.ErrDenied, firstLine(err.Error()))
 	}
 	if failed.RawResponse == nil {
@@ -127,7 +132,7 @@ func tokenError(err error) error {
 	var response struct {
 		Code        string `json:"error"`
 		Description string `json:"error_description"`
-		Message     string `json:"message"` // App Service uses this field instead
+		Message     string `json:"message"` // App Service sends its error text here and not in error_description
 	}
 	if body, err := runtime.Payload(failed.RawResponse); err == nil {
 		_ = json.Unmarshal(body, &response) // if the body is not JSON, report only the status
@@ -141,7 +146,8 @@ func tokenError(err error) error {
 	return err
 }
 
-// firstLine drops the later lines of a message, which hold trace IDs.
+// firstLine returns the first line of an error message. Azure puts details such as trace IDs on the later
+// lines.
 func firstLine(message string) string {
 	line, _, _ := strings.Cut(message, "\n")
 	return strings.TrimSpace(line)

@@ -51,8 +51,8 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 	return b, errors.Join(err, r.Close())
 }
 
-// A persistent service error is retried only if it is retryable. It is returned as a single line, and wraps
-// the matching store error if there is one.
+// The store retries server errors and throttling, but not errors such as denied access. It returns each error
+// as a single line that wraps the matching error of package store, if there is one.
 func TestErrorClasses(t *testing.T) {
 	for _, tt := range []struct {
 		status   int
@@ -77,7 +77,8 @@ func TestErrorClasses(t *testing.T) {
 			var requests atomic.Int64
 			s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 				requests.Add(1)
-				io.Copy(io.Discard, r.Body) // drain the body, or the server delays closing
+				// Drain the request body. Otherwise the server delays closing the connection.
+				io.Copy(io.Discard, r.Body)
 				azuretest.WriteError(w, tt.status, tt.code, "what")
 				return true
 			})
@@ -184,7 +185,8 @@ func (s *truncatingWriter) Write(p []byte) (int, error) {
 	return s.ResponseWriter.Write(p)
 }
 
-// An interrupted read resumes at the same offset, unless the object has changed.
+// An interrupted read resumes where it stopped. It fails with ErrChanged if the object has changed in the
+// meantime.
 func TestReadResumes(t *testing.T) {
 	fake := azuretest.New()
 	s := open(t, options(serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -213,7 +215,8 @@ func TestReadResumes(t *testing.T) {
 	}
 }
 
-// If another writer creates the blob first, which discards the staged blocks, Put returns ErrExists.
+// A Put that uploads in blocks returns ErrExists if another writer creates the blob first. The service then
+// discards the uploaded blocks and rejects the block list.
 func TestOvertaken(t *testing.T) {
 	var plain *azure.Store
 	s, plain := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {

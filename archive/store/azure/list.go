@@ -17,17 +17,17 @@ import (
 )
 
 // errUnsorted means that the pages of a listing are not in key order. This can happen in an account with a
-// hierarchical namespace, which lists "a/b" before "a-b". List sorts each page, so the error arises only if a
-// page ends between two such names. The archive has no such names within a database's directory.
+// hierarchical namespace, which lists "a/b" before "a-b". List sorts each page, so it returns this error only
+// if a page ends between two such names. The archive has no such names within a database's directory.
 var errUnsorted = errors.New("the service does not list blobs in name order; " +
 	"use a storage account without a hierarchical namespace (Data Lake)")
 
 // List implements [store.Store]. Each request returns up to 5000 objects.
 //
-// Since API version 2026-02-06, the startFrom parameter sets where a listing begins. The documentation is
-// inconsistent about whether it is a full name or relative to the prefix, and older services and emulators
-// ignore it. List therefore reads from the beginning until probeStartFrom has confirmed that the parameter
-// works as needed.
+// Since API version 2026-02-06, the startFrom query parameter sets where a listing begins. Azure's
+// documentation is inconsistent about whether the value is a full name or relative to the prefix. Older
+// services and emulators ignore the parameter. List therefore uses it only once probeStartFrom has confirmed
+// that it works. Until then, List reads from the beginning and discards the unwanted keys.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, nil, func(yield func(store.Object, error) bool) error {
 		l := listing{prefix: prefix, delimited: delimited}
@@ -41,7 +41,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 			}
 			for _, o := range page {
 				if o.Key == last && strings.HasSuffix(last, "/") {
-					continue // The previous page ended inside this prefix, so the service lists it again.
+					// Skip a repeated directory prefix. The service lists it again if the previous page ended
+					// among its blobs.
+					continue
 				}
 				if o.Key <= last {
 					return fmt.Errorf("%s comes after %s: %w", o.Key, last, errUnsorted)
@@ -79,9 +81,9 @@ func (l listing) form() int {
 	return 0
 }
 
-// startKey returns the name at which to start a listing that must include every key greater than the argument
-// after. It returns "" to start at the beginning. For a delimited listing, the name is cut at the first "/"
-// that follows the prefix.
+// startKey returns where a listing can start without missing any key greater than the given key. It returns ""
+// to start at the beginning. For a delimited listing, the result is cut at the first "/" that follows the
+// prefix.
 func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
@@ -100,9 +102,9 @@ func (l listing) startKey(after string) string {
 // starts at key. The key must exist and must not be the first under the prefix. If the response starts with
 // key, later listings use the parameter.
 //
-// The test must not pass on a service that wrongly treats startFrom as relative to the prefix. Such a service
-// starts at the prefix followed by the full blob name. If that name sorts at or before key, the response
-// could look correct by accident, so the test is skipped.
+// A service might treat startFrom as relative to the prefix, and so start at the wrong name. If that wrong name
+// sorts at or before key, the response could still start with key. probeStartFrom skips the test for such a
+// key, because the result would prove nothing.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/exchange"
 )
 
-// List skips ahead with startFrom once the service has been seen to support it. If the service ignores or
-// misinterprets the parameter, the listing is still complete.
+// List uses the startFrom query parameter to skip unwanted keys once it has seen that the service supports it.
+// If the service ignores or misinterprets the parameter, the listing is still complete.
 func TestListAfter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		old    bool
@@ -74,8 +74,8 @@ func TestListAfter(t *testing.T) {
 	}
 }
 
-// An account with a hierarchical namespace lists a/b before a-b. List reports an error instead of skipping
-// keys.
+// List returns an error, instead of skipping keys, if the pages of a listing are out of order. This can happen
+// in an account with a hierarchical namespace, which lists a/b before a-b.
 func TestHierarchicalNamespace(t *testing.T) {
 	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		prefix, name, marker := r.URL.Query().Get("prefix"), "a/b", "next"
@@ -110,7 +110,8 @@ func TestNoList(t *testing.T) {
 	}
 }
 
-// If a page ends inside a prefix, the service repeats the prefix on the next page. List yields it once.
+// List yields a directory prefix only once, even if the service returns it at the end of one page and again on
+// the next.
 func TestPrefixOnTwoPages(t *testing.T) {
 	s, _ := interceptedStore(t, func(w http.ResponseWriter, r *http.Request) bool {
 		first, second, marker := "a/", "b/", "next"

@@ -19,8 +19,8 @@ func encodeMetaKey(key string) string {
 	return name
 }
 
-// decodeMetaKey is the inverse of encodeMetaKey. It ignores case, which the service preserves but HTTP does
-// not.
+// decodeMetaKey is the inverse of encodeMetaKey. It converts the name to lower case, because metadata names
+// travel as HTTP header names, whose case can change.
 func decodeMetaKey(name string) string {
 	return strings.ReplaceAll(strings.TrimPrefix(strings.ToLower(name), "_"), "_", "-")
 }

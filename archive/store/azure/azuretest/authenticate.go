@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// authenticate accepts a request that is signed with the account key or carries the shared access signature
-// or the token.
+// authenticate returns nil if the request is signed with the account key, or carries the expected shared access
+// signature or bearer token. Otherwise, or if the API version header is missing, it returns the error response.
 func authenticate(r *http.Request) *fault {
 	wrong := &fault{403, "AuthenticationFailed",
 		"Server failed to authenticate the request. Make sure the value of Authorization header is formed correctly including the signature."}

@@ -36,8 +36,9 @@ const (
 // Conditions selects how the server treats conditional writes.
 type Conditions int
 
-// Enforced evaluates conditions atomically with the write, as the real service does. Early evaluates them
-// only before reading the body, and Ignored never does.
+// These values select when the server evaluates a write's If-Match or If-None-Match condition. Enforced does so
+// atomically with the write, like the real service. Early does so only before reading the body. Ignored never
+// does.
 const (
 	Enforced Conditions = iota
 	Early
@@ -133,7 +134,7 @@ var (
 	unmet  = &fault{412, "ConditionNotMet", "The condition specified using HTTP conditional header(s) is not met."}
 )
 
-// checkConditions returns a fault if the conditions of a write are not met.
+// checkConditions returns an error response if the If-Match or If-None-Match condition of a write is not met.
 func (s *Server) checkConditions(r *http.Request, name string) *fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,7 +155,7 @@ func (s *Server) checkConditionsLocked(r *http.Request, name string) *fault {
 
 var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// metaOf returns the metadata of a request.
+// metaOf returns the x-ms-meta-* headers of a request, or an error response if a metadata name is invalid.
 func metaOf(h http.Header) (http.Header, *fault) {
 	meta := http.Header{}
 	for name, values := range h {
