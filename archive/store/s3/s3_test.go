@@ -17,7 +17,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// server is shared by all tests in this package. Each test uses its own prefix.
+// server is shared by the tests that need a real S3 server. Each test uses its own key prefix. It is nil with
+// -short and in the child process of TestCertificateAuthority.
 var server *s3server.Server
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }
@@ -73,7 +74,7 @@ func serverEndpoint(t *testing.T) string {
 
 var prefixes atomic.Int64
 
-// options returns options for an empty store with short backoff.
+// options returns the options for a test store with a new, unused key prefix and a short retry backoff.
 func options(endpoint string) s3.Options {
 	return s3.Options{
 		Bucket: s3server.Bucket, Prefix: fmt.Sprintf("p%d/q", prefixes.Add(1)), Endpoint: endpoint, Region: s3server.Region, PathStyle: true,

@@ -72,7 +72,7 @@ func TestCertificateAuthority(t *testing.T) {
 		if err := store.Check(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
-		// This exercises a multipart upload with an unsigned payload.
+		// Test a multipart upload. Over HTTPS, the AWS SDK leaves the payload unsigned.
 		if err := s.Put(t.Context(), "large", store.Bytes(body(11<<20)), nil); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,8 @@ type body struct {
 	prefix  []byte // The age header and the nonce, which precede the encrypted chunks.
 	payload payload
 	plain   store.Body
-	recent  atomic.Pointer[chunk] // last chunk encrypted, cached for reads with small buffers
+	// recent caches one encrypted chunk, so that reads with small buffers do not encrypt that chunk repeatedly.
+	recent atomic.Pointer[chunk]
 }
 
 type chunk struct {

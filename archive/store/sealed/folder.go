@@ -17,8 +17,8 @@ type folder struct {
 	manifest *header // The manifest's age header; nil if the directory is not encrypted or the header is unreadable.
 }
 
-// manifestOf returns the key of the manifest of the epoch directory that contains key, or "" if key is not
-// in one.
+// manifestOf returns the key of the manifest (epoch.json) in the epoch directory that contains key. It returns
+// "" if key is outside any epoch directory.
 func manifestOf(key string) string {
 	parts := strings.SplitN(key, "/", 3)
 	if len(parts) < 3 {
@@ -54,8 +54,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if err == nil && o.raw != nil {
-		// Ignore a decryption error: computing plaintext sizes needs only the header's length. A later Get of the
-		// manifest reports the error.
+		// Keep the manifest's age header even if it cannot be decrypted. Its length is enough to compute the
+		// plaintext sizes of the directory's objects. A later Get of the manifest reports the decryption error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -63,15 +63,15 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.cacheFolder(manifest, h), nil
 }
 
-// cacheFolder caches h as the age header of a directory's manifest, and returns the directory's encryption
-// state. A nil h means that the manifest is not encrypted. If the directory is already cached as encrypted, a
-// nil h is ignored.
+// cacheFolder caches h as the age header of an epoch directory's manifest (epoch.json), and returns the
+// directory's encryption state. A nil h means that the manifest has no readable age header, so the directory
+// counts as unencrypted. However, a directory that is already cached as encrypted stays so.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
-		// The manifest used to be encrypted, so it was truncated or overwritten. The directory's other objects are
-		// still encrypted, so keep the cached header.
+		// The manifest had an age header when it was cached and has none now, so it must have been truncated or
+		// overwritten. The directory's other objects are still encrypted, so keep the cached header.
 		return cached
 	}
 	f := &folder{manifest: h}
@@ -79,8 +79,8 @@ func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	return f
 }
 
-// cachedHeader returns the cached header of a manifest, or nil if none is cached or it could not be
-// decrypted.
+// cachedHeader returns the cached age header of an epoch directory's manifest (epoch.json). It returns nil if
+// no header is cached or the header could not be decrypted.
 func (s *Store) cachedHeader(manifest string) *header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,15 +90,15 @@ func (s *Store) cachedHeader(manifest string) *header {
 	return nil
 }
 
-// evictFolder removes a directory from the cache.
+// evictFolder discards the cached encryption state of the epoch directory with the given manifest (epoch.json).
 func (s *Store) evictFolder(manifest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.folders, manifest)
 }
 
-// fetchHeader reads an object's header and nonce. It also returns the attributes from the same response,
-// because the object may have been replaced since an earlier Stat or List.
+// fetchHeader reads an object's age header and nonce. It also returns the object's attributes from the same
+// response, because those from an earlier Stat or List may describe an older version.
 func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs store.Object, err error) {
 	r, attrs, err := s.Store.Get(ctx, key, 0, maxHeader+nonceSize)
 	if err != nil {
@@ -109,12 +109,12 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 	return start, attrs, err
 }
 
-// unlock decrypts an object's header, or returns nil if the object is not encrypted. f describes the object's
-// directory and may be nil.
+// unlock decrypts an object's age header. It returns nil if the object is not encrypted. The error wraps
+// [store.ErrSealed] if no private key fits, and [store.ErrDamaged] if the header fails verification.
 //
-// The error wraps [store.ErrSealed] if no key fits, and [store.ErrDamaged] if the header was altered. An
-// object in an encrypted directory also counts as damaged if it is plaintext, or if the keys decrypt the
-// directory's manifest but not the object.
+// If f is not nil, it describes the object's directory, and two more cases count as damage:
+//   - The directory is encrypted, but the object is not.
+//   - No private key fits the object, although one fits the directory's manifest (epoch.json).
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {
@@ -132,14 +132,16 @@ func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	return h, err
 }
 
-// Encrypted reports whether the objects in a manifest's directory are encrypted.
+// Encrypted reports whether an epoch's directory is encrypted, judging by its manifest (epoch.json). The
+// manifest argument is the key of that file.
 func (s *Store) Encrypted(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	return f != nil && f.manifest != nil, err
 }
 
-// Current reports whether a manifest's directory was encrypted for exactly the recipients that s is
-// configured with. It returns false if the manifest is missing, is not encrypted, or cannot be decrypted.
+// Current reports whether an epoch's directory was encrypted for exactly the recipients (public keys) that s is
+// configured with. It judges by the directory's manifest (epoch.json), and returns false if that file is
+// missing, is not encrypted, or cannot be decrypted.
 func (s *Store) Current(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	if err != nil || f == nil || f.manifest == nil || f.manifest.fileKey == nil {

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store/sealed"
 )
 
-// A directory stays readable after its manifest is rewritten by a store with different recipients, even if
-// the directory was not encrypted.
+// Rewriting the manifest (epoch.json) of an epoch's directory keeps the directory readable, even if the writer
+// is configured with other encryption keys. The test covers a directory that was encrypted for older keys and
+// one that was never encrypted.
 func TestManifestWrittenAnew(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)
@@ -50,7 +51,7 @@ func TestManifestWrittenAnew(t *testing.T) {
 	}
 }
 
-// A key added to the identity file of a running node is loaded when it is needed.
+// An open store picks up a private key that is added to its key file later, once an object needs that key.
 func TestKeyAddedLater(t *testing.T) {
 	recipient, file := newKey(t)
 	other, otherFile := newKey(t)

@@ -10,12 +10,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// guarded is the store returned by Guard.
+// guarded is a store whose Get detects encrypted objects and rejects them; see [Guard].
 type guarded struct{ store.Store }
 
-// Guard wraps a store for a caller that has no keys. Reading an encrypted object from its start fails with
-// an error that wraps [store.ErrSealed], unless the range is shorter than age's first header line. Without
-// Guard, the object would appear corrupt. Guard adds no requests.
+// Guard wraps a store for a caller that has no decryption keys. It makes Get of an encrypted object fail with
+// an error that wraps [store.ErrSealed]. Without Guard, the object would appear corrupt.
+//
+// Guard sends no extra requests. It therefore detects encryption only if the requested range includes the
+// object's first 22 bytes, which identify an age file.
 func Guard(st store.Store) store.Store { return guarded{st} }
 
 // Get implements [store.Store].
@@ -30,14 +32,15 @@ func (g guarded) Get(ctx context.Context, key string, offset, length int64) (io.
 		return nil, store.Object{}, errors.Join(fmt.Errorf("get %s: %w", key, store.ErrSealed), r.Close())
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		// The object may simply be shorter than age's first line. Leave it to a later Read to report EOF or an
-		// error.
+		// An early EOF is not a failure here: the object may be shorter than the prefix that identifies an age
+		// file. If the download was cut off instead, the caller's Read reports that.
 		err = nil
 	}
 	return &replayReader{ReadCloser: r, start: bytes.NewReader(start[:n]), err: err}, o, nil
 }
 
-// replayReader returns the bytes that Get has already consumed, then the rest of the object.
+// replayReader returns the bytes that Get consumed to check for encryption, and then the rest of the requested
+// range.
 type replayReader struct {
 	io.ReadCloser
 	start *bytes.Reader

@@ -23,7 +23,7 @@ const (
 	// ownStanza is the type name of the entry (stanza) that lsnode adds to each age header. The entry holds a
 	// hash of the object's name and a fingerprint of the recipients.
 	ownStanza = "github.com/lsnode/lsnode"
-	// maxHeader is the maximum size of a header, enough for hundreds of recipients.
+	// maxHeader is the maximum size of an age header in bytes, enough for hundreds of X25519 recipients.
 	maxHeader = 64 << 10
 )
 
@@ -35,10 +35,12 @@ type header struct {
 	tag     string // Fingerprint of the recipients that the object was encrypted for; see [Keys.tag].
 }
 
-// chunkOffset returns the offset of the first chunk, which follows the header and nonce.
+// chunkOffset returns the offset of an object's first encrypted chunk, which follows the age header and the
+// nonce.
 func (h *header) chunkOffset() int64 { return int64(len(h.raw)) + nonceSize }
 
-// derive derives a key for the given purpose from an object's file key.
+// derive derives a key for the given purpose from fileKey, the random symmetric key that age generates for each
+// object.
 func derive(fileKey []byte, purpose string) []byte {
 	key, err := hkdf.Key(sha256.New, fileKey, nil, purpose, sha256.Size)
 	if err != nil {
@@ -118,8 +120,9 @@ func readHeader(r *bufio.Reader) ([]byte, error) {
 	return nil, fmt.Errorf("%w: unterminated header", store.ErrDamaged)
 }
 
-// openHeader decrypts a header. The error wraps [store.ErrSealed] if no identity matches, and
-// [store.ErrDamaged] if the header was altered or does not belong to the named object.
+// openHeader decrypts an age header. The error wraps [store.ErrSealed] if none of the identities (private keys)
+// fits. It wraps [store.ErrDamaged] if the header is malformed, fails authentication, or does not belong to the
+// named object.
 func openHeader(raw []byte, name string, identities []age.Identity) (*header, error) {
 	if len(identities) == 0 {
 		return nil, store.ErrSealed
@@ -144,7 +147,7 @@ func openHeader(raw []byte, name string, identities []age.Identity) (*header, er
 	return nil, fmt.Errorf("%w: it was encrypted by another program", store.ErrDamaged)
 }
 
-// newNonce returns a random nonce for deriving a payload key.
+// newNonce returns a random nonce. Age uses it to derive the key that encrypts an object's content.
 func newNonce() []byte {
 	b := make([]byte, nonceSize)
 	rand.Read(b) //nolint:errcheck // never fails

@@ -14,8 +14,8 @@ import (
 )
 
 // EnsureKey generates a private key and writes it durably to path, readable only by its owner. If the file
-// already exists, it is left unchanged. EnsureKey returns the recipients of the keys in the file and
-// whether it created the file.
+// already exists, it is left unchanged. EnsureKey returns the public keys (recipients) for the private keys in
+// the file, and whether it created the file. It fails if the existing file holds an SSH key.
 func EnsureKey(path string) (recipients []string, made bool, err error) {
 	key, err := age.GenerateX25519Identity()
 	if err != nil {

@@ -32,10 +32,10 @@ const KeygenCommand = "lsnode archive keygen -o FILE"
 // maxIdentityFileSize is the maximum size of a private key file.
 const maxIdentityFileSize = 1 << 20
 
-// Keys holds the recipients that objects are encrypted for and the private keys that decrypt them. It is
-// safe for concurrent use.
+// Keys holds the public keys (recipients) that objects are encrypted for, and the private keys that decrypt
+// them. It is safe for concurrent use.
 type Keys struct {
-	recipients []age.Recipient // empty if the keys are for reading only
+	recipients []age.Recipient // Public keys to encrypt for; empty if the caller only decrypts.
 	// labels holds the labels that age reports for the first recipient, such as "postquantum". Age requires
 	// all recipients of a file to have the same labels, so lsnode's pseudo-recipient (ownRecipient) repeats
 	// them.
@@ -219,8 +219,8 @@ func (k *Keys) reloadIdentities() []age.Identity {
 	return k.identities
 }
 
-// tag returns a fingerprint of the recipient set. It is derived from an object's file key, so only someone
-// who can decrypt the object can verify it.
+// tag returns a fingerprint of the set of recipients (public keys). The fingerprint also depends on fileKey, an
+// object's secret symmetric key. Only someone who can decrypt the object can therefore verify it.
 func (k *Keys) tag(fileKey []byte) string {
 	return encode(derive(fileKey, "lsnode recipients "+k.names))
 }

@@ -11,15 +11,16 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// These are the metadata keys under which an object's encrypted metadata is stored, as one Base64 value: a
-// nonce followed by the encrypted JSON.
+// An object's metadata is encrypted and stored as a single entry with one of these names. The value is a nonce
+// followed by the encrypted JSON, in Base64. The name indicates which age header holds the secret that decrypts
+// the value:
+//   - metaByFolder: the header of the manifest (epoch.json) in the object's epoch directory. That header is
+//     cached, so Stat need not fetch the object's own header.
+//   - metaByOwn: the object's own header. This applies to manifests, to objects that have no manifest, and to
+//     objects written by Replace.
 //
-// With metaByFolder, the encryption key is derived from the age file key of the epoch directory's manifest,
-// so Stat need not fetch the object's own header. With metaByOwn, it is derived from the object's own file
-// key. That applies to manifests, to objects outside epoch directories, and to objects written by Replace.
-//
-// The timestamp is also stored in plaintext, because directory stores use it as the file's modification
-// time.
+// The timestamp in the metadata is also stored in plaintext, because file system stores use it as the file's
+// modification time.
 const (
 	metaByFolder = "lsnode-sealed"
 	metaByOwn    = "lsnode-sealed-own"
@@ -40,7 +41,8 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return encryptMeta(meta, name, fileKey, folder)
 }
 
-// encryptMeta is like sealMeta, but returns an encrypted value even if meta is empty.
+// encryptMeta encrypts the metadata of the named object into a single entry, even if meta is empty. If meta has
+// a timestamp, the result also includes it in plaintext.
 func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {
@@ -59,8 +61,8 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts the output of [sealMeta]. If meta has no encrypted value, it is returned unchanged. If it
-// has one but fileKey is nil, the result is nil.
+// openMeta decrypts an object's metadata. If meta lacks the expected encrypted entry, it is returned unchanged.
+// If the entry exists but fileKey is nil, the result is nil.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

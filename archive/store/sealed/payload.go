@@ -33,7 +33,7 @@ func newPayload(fileKey, nonce []byte) (payload, error) {
 	return payload{aead}, nil
 }
 
-// chunkNonce returns the nonce for chunk i. It encodes the position and a last-chunk flag, so that
+// chunkNonce returns the nonce for chunk i. It encodes the chunk's index and a last-chunk flag, so that
 // reordering or truncation fails authentication.
 func chunkNonce(i int64, last bool) []byte {
 	nonce := make([]byte, chacha20poly1305.NonceSize)
@@ -44,7 +44,7 @@ func chunkNonce(i int64, last bool) []byte {
 	return nonce
 }
 
-// seal encrypts chunk i in place. The slice b must have spare capacity for the tag.
+// seal encrypts chunk i in place. The slice b must have spare capacity for the authentication tag.
 func (p payload) seal(b []byte, i int64, last bool) []byte {
 	return p.aead.Seal(b[:0], chunkNonce(i, last), b, nil)
 }
@@ -58,12 +58,13 @@ func (p payload) open(b []byte, i int64, last bool) ([]byte, error) {
 // chunk.
 func chunksOf(plain int64) int64 { return max(1, (plain+chunkSize-1)/chunkSize) }
 
-// sealedSize returns the payload size for a plaintext of the given size.
+// sealedSize returns the total size of the encrypted chunks for a plaintext of the given size.
 func sealedSize(plain int64) int64 {
 	return plain + chunksOf(plain)*chacha20poly1305.Overhead
 }
 
-// plainSize is the inverse of sealedSize. It returns false if sealed is not a valid payload size.
+// plainSize returns the plaintext size, given the total size of an object's encrypted chunks. It returns false
+// if no plaintext encrypts to that size.
 func plainSize(sealed int64) (int64, bool) {
 	chunks := (sealed + sealedChunk - 1) / sealedChunk
 	plain := sealed - chunks*chacha20poly1305.Overhead

@@ -11,13 +11,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// nearStart is the largest offset for which Get fetches the header and the content in a single request.
+// nearStart is the largest read offset for which Get fetches an object's age header and the requested range in
+// a single request.
 const nearStart = 4 * chunkSize
 
 // maxObjects is the maximum number of cached object headers.
 const maxObjects = 1000
 
-// object holds the header and nonce of a stored object. It is immutable once cached.
+// object holds the age header and nonce of a stored object. It is immutable once cached.
 type object struct {
 	raw     []byte // encoded header; nil if the object is not encrypted
 	nonce   []byte
@@ -26,7 +27,8 @@ type object struct {
 	payload payload
 }
 
-// readPrefix reads the header and nonce at the start of an object.
+// readPrefix reads the age header and nonce at the start of an object. Both are nil in the result if the object
+// is not encrypted.
 func readPrefix(r *bufio.Reader, o store.Object) (*object, error) {
 	raw, err := readHeader(r)
 	if err != nil || raw == nil {
@@ -41,8 +43,8 @@ func readPrefix(r *bufio.Reader, o store.Object) (*object, error) {
 	return &object{raw: raw, nonce: nonce, version: o.Version}, nil
 }
 
-// Get implements [store.Store]. If the object was altered, Get or a later Read returns an error that wraps
-// [store.ErrDamaged]. Decrypted data is returned only after it has been authenticated.
+// Get implements [store.Store]. It returns decrypted data only after authenticating it. If authentication
+// fails, Get or a later Read returns an error that wraps [store.ErrDamaged].
 func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, store.Object, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
 		return nil, store.Object{}, err
@@ -73,8 +75,9 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// There is no reader yet, so loop again. If attrs is set, the object was replaced since its header was
-		// cached, and the header must be read again.
+		// A nil reader means that the range needs another request. If attrs is empty, getUncached has fetched
+		// just the age header, and the next iteration uses it. Otherwise getCached found that the object was
+		// replaced, so discard the outdated header.
 		if attrs.Key != "" {
 			o = nil
 		}
@@ -96,9 +99,9 @@ func (s *Store) cacheObject(key string, o *object) {
 	s.objects[key] = o
 }
 
-// getUncached reads and caches the header of an object. If the wanted range is near the start of an encrypted
-// object, the same request fetches that range too. Otherwise the returned reader is nil, and the caller must
-// call getCached.
+// getUncached reads and caches an object's age header. If the object is encrypted and the requested range
+// starts near its beginning, the same request fetches that range too. Otherwise the returned reader is nil, and
+// the caller must fetch the range with getCached.
 func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	chunkOffset := int64(maxHeader + nonceSize)
@@ -142,8 +145,8 @@ func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	return body, plain, o, nil
 }
 
-// open decrypts the header in o, checks it against the directory's manifest, and sets up payload
-// decryption.
+// open decrypts the age header in o and prepares to decrypt the content. If f is not nil, the header must have
+// the same length as the header of the directory's manifest (epoch.json).
 func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err
@@ -162,7 +165,7 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 }
 
 // describe returns the plaintext size and metadata of an encrypted object. It fails if the stored size is
-// invalid.
+// invalid or the metadata is damaged.
 func (s *Store) describe(attrs store.Object, f *folder, o *object) (store.Object, error) {
 	if _, ok := plainSize(attrs.Size - o.header.chunkOffset()); !ok {
 		return store.Object{}, fmt.Errorf("%w: truncated", store.ErrDamaged)
@@ -170,8 +173,8 @@ func (s *Store) describe(attrs store.Object, f *folder, o *object) (store.Object
 	return describe(attrs, f, o.header)
 }
 
-// getCached reads a range of an object whose header is cached. The returned reader is nil if the object has
-// been replaced since.
+// getCached reads a range of an object, using the age header cached in o. The returned reader is nil if the
+// object was replaced after o was cached.
 func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	want span) (io.ReadCloser, store.Object, error) {
 	if o.raw == nil {
@@ -234,13 +237,14 @@ type reader struct {
 	size    int64 // total plaintext size
 	i, last int64 // indexes of the next chunk and of the last one needed
 	skip    int64 // bytes to skip in the next chunk
-	left    int64 // bytes still wanted; negative means all
+	left    int64 // Plaintext bytes of the range that remain to be decrypted; negative means up to the end.
 	buf     []byte
-	rest    []byte // decrypted but not yet returned
+	rest    []byte // Bytes that are decrypted but that Read has not yet returned.
 }
 
-// newReader returns a reader for the range want of a plaintext of the given size. The reader r must be
-// positioned at the chunk in which the range starts, or at the last chunk if the range starts past the end.
+// newReader returns a reader that decrypts the requested range of an object. The size argument is the total
+// plaintext size. r must be positioned at the chunk in which the range starts, or at the last chunk if the
+// range starts past the end.
 func newReader(ctx context.Context, r io.Reader, c io.Closer, p payload, size int64, want span) *reader {
 	end := chunksOf(size) - 1
 	d := &reader{Closer: c, ctx: ctx, r: r, payload: p, size: size, i: min(want.first(), end), last: end,

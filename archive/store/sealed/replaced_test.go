@@ -32,8 +32,8 @@ func (c hookedStore) List(ctx context.Context, prefix, after string, delimited b
 	}
 }
 
-// If an object is replaced between fetching its attributes and its header, Stat and List describe the new
-// object consistently.
+// Stat and List describe the new version of an object that is replaced during the call. The test replaces the
+// object after they fetch its attributes and before they fetch its age header.
 func TestReplacedWhileDescribed(t *testing.T) {
 	inner, keys := store.NewMemory(nil), newKeys(t)
 	writer := sealed.New(inner, keys)

@@ -15,14 +15,15 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Store wraps another store and encrypts the objects written to it. It can also read unencrypted objects,
-// except in an encrypted epoch directory.
+// Store wraps another store and encrypts new objects. It can also read unencrypted objects, unless they are in
+// an epoch's directory that is encrypted.
 type Store struct {
 	store.Store
 	keys *Keys
 
 	mu sync.Mutex
-	// Cached encryption state of each epoch directory, by the key of its manifest; guarded by mu.
+	// folders caches whether and how each epoch's directory is encrypted. It is indexed by the key of the
+	// directory's manifest (epoch.json) and guarded by mu.
 	folders map[string]*folder
 	objects map[string]*object // cached headers for range reads; guarded by mu
 }
@@ -117,11 +118,13 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Always send metadata, even if it is only an encrypted empty value. Some object stores keep an object's
-	// old metadata if the replacement has none, and the object's new key could not decrypt it.
+	// Send encrypted metadata even if meta is empty, because some object stores keep the old metadata if a
+	// replacement has none. The old metadata may be encrypted with a different key, so reads of the object
+	// would fail.
 	//
-	// Directory stores are the exception. They remove old metadata themselves. They also write metadata and
-	// content in two steps, so a reader could see a mismatched pair.
+	// For a file system store, send nothing if meta is empty. Such a store removes the old metadata itself. It
+	// also writes metadata and content in two steps, so a reader could find new metadata that the old content's
+	// key cannot decrypt.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta
@@ -158,9 +161,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe converts the size and metadata of o to their plaintext values. It uses the age header of the
-// directory's manifest (f.manifest) or, if f is nil, the object's own header. If that header is nil, o is
-// not encrypted and is returned unchanged.
+// describe converts the size and metadata of o to their plaintext values, which requires an age header. If f is
+// not nil, describe uses the header that f holds for the object's directory. Otherwise it uses the own
+// argument, the object's header. A nil header means no encryption, and o is returned unchanged.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -175,8 +178,9 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	return o, err
 }
 
-// List implements [store.Store]. To compute plaintext sizes, it reads the header of each epoch directory's
-// manifest, unless cached, and of each object outside such a directory.
+// List implements [store.Store]. It reports plaintext sizes, which depend on the length of each object's age
+// header. For an epoch's directory, List reads and caches just the header of the manifest (epoch.json). For an
+// object that has no such manifest, it reads the object's own header.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {

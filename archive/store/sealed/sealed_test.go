@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/storetest"
 )
 
-// newKey generates a key and returns its recipient and the path of its identity file.
+// newKey generates an age key pair. It returns the public key and the path of the private key file.
 func newKey(t testing.TB) (recipient, file string) {
 	t.Helper()
 	key, err := age.GenerateX25519Identity()

@@ -17,22 +17,24 @@ const (
 	private  = files.Private + "/sftp"
 	newDir   = private + "/new"   // Staging directories of writes in progress.
 	claimDir = private + "/claim" // Lock directories of the objects being changed.
-	// maxRejections limits the failed attempts to take an object's lock while nobody holds it. maxBreaks limits
-	// the attempts to remove one stale lock. Beyond these limits, the server is assumed not to support the
-	// operation.
+	// maxRejections limits the consecutive failed attempts to lock an object that no other writer has locked.
+	// maxBreaks limits the attempts to remove one stale lock. At either limit, the write fails, because the
+	// server evidently does not support the operation.
 	maxRejections = 20
 	maxBreaks     = 3
 )
 
-// claim is one writer's staging directory, which also serves as its lock on an object. To take the lock, the
-// writer renames the staging directory's parent to the object's lock path. The rename fails while another
-// writer's directory is there.
+// claim is one writer's attempt to change an object. The writer stages its files in the directory new/ID/ID,
+// where ID is unique to the attempt. It then locks the object by renaming new/ID to claim/KEY, where KEY is a
+// hash of the object's key. The rename fails while claim/KEY contains another writer's staging directory.
 type claim struct {
 	store   *Store
 	session *session
 	id      string
-	outer   string // Parent of dir: new/ID while staging, claim/KEY once the object is locked.
-	dir     string // directory that holds the staged files
+	// outer is the parent of the staging directory. The writer locks the object by renaming this parent to the
+	// object's lock path, and then updates outer.
+	outer string
+	dir   string // directory that holds the staged files
 }
 
 // newClaim creates the staging directory for a write to key. It does not lock the object; acquire does
@@ -67,8 +69,9 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// path returns the path of a file in this writer's staging directory. If another writer has removed the
-// directory as a stale lock, renames from or to that path fail.
+// path returns the path of a file in this writer's staging directory. The directory also marks this writer as
+// the holder of the object's lock. Another writer may remove it to break the lock, after which renames from or
+// to the path fail.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -144,7 +147,8 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	// This fails harmlessly if another writer has taken the lock, because the directory is then not empty.
+	// Remove the parent too. If another writer has locked the object meanwhile, the parent contains that
+	// writer's staging directory, and the removal fails harmlessly.
 	_ = k.session.RemoveDirectory(k.outer)
 }
 
@@ -163,18 +167,20 @@ func (c *session) discard(dir string) {
 	_ = c.RemoveDirectory(dir)
 }
 
-// abandon removes the staged files and the lock that k left behind after a failed write attempt. It uses
-// the session c, because k's own connection may be lost.
+// abandon cleans up after a failed attempt to write key. It removes the attempt's temporary files and releases
+// its lock on the object, if it holds one. The caller passes a working connection in c, because the attempt's
+// own connection may be lost.
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// This fails harmlessly if another writer holds the lock, because the directory is then not empty.
+		// If another writer has locked the object, its staging directory is inside this one, and the removal
+		// fails harmlessly.
 		_ = c.RemoveDirectory(outer)
 	}
 }
 
-// sweepOld removes the staging directories and locks that crashed writers left at least a day ago, and any
-// empty lock directories. It ignores errors.
+// sweepOld cleans up after crashed writers. It removes staging directories and locks whose writes started at
+// least a day ago, and empty lock directories. It ignores errors.
 func (s *Store) sweepOld(c *session) {
 	for _, top := range []string{newDir, claimDir} {
 		outers, err := c.ReadDir(s.path(top))
@@ -187,7 +193,8 @@ func (s *Store) sweepOld(c *session) {
 				c.discard(path.Join(dir, id))
 			}
 			if top == claimDir || files.Abandoned(outer.Name()) {
-				// This fails harmlessly if a writer is using the directory, which is then not empty.
+				// RemoveDirectory removes only an empty directory, so it fails harmlessly if a writer has files
+				// in this one.
 				_ = c.RemoveDirectory(dir)
 			}
 		}

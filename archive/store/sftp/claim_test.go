@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// storeWithHeldClaim opens two stores on one directory. The second stages content and metadata, and locks
-// key. The results are the first store, the second store's lock, and the directory.
+// storeWithHeldClaim opens two stores on one directory and leaves the second store in the middle of a write to
+// key. That store has uploaded its temporary files and holds the object's lock. The results are the first
+// store, the second store's lock, and the directory.
 func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
 	if testing.Short() {
@@ -78,7 +79,8 @@ func TestBrokenClaim(t *testing.T) {
 	}
 }
 
-// While one writer holds the lock on a key, a second writer's Put waits and then fails with ErrExists.
+// A lock on a key excludes other writers. While the first writer holds the lock, a second writer starts a Put.
+// The first writer then creates the object, so the Put fails with ErrExists.
 func TestClaimHolds(t *testing.T) {
 	s, first, _ := storeWithHeldClaim(t, "a")
 	s.options.Patience = time.Hour

@@ -5,8 +5,8 @@
 //	Get, Stat, List ───────────────┴─▶ withRetry ─▶ session: one SSH connection,
 //	                                                many concurrent requests
 //
-// The directory layout is that of package files, so package dir, Litestream and ordinary file tools can
-// read it. In addition to the objects, it contains:
+// The directory layout is that of package files, so package dir, Litestream and ordinary file tools can read
+// it. In addition to the objects, it contains:
 //
 //	DIR/~lsnode/sftp/new/ID/ID/…     files being staged by writer ID
 //	DIR/~lsnode/sftp/claim/KEY/ID/…  the same directory ID/, while ID installs or
@@ -14,31 +14,33 @@
 //
 // # Mutual exclusion between hosts
 //
-// SFTP has no locks that are released when their holder dies, so writers use claims. A writer acquires a
-// claim by renaming new/ID to claim/KEY. The file system rejects the rename unless the target is absent or
-// empty, so a claim contains at most one ID/.
+// SFTP has no locks that are released when their holder dies, so a writer locks an object with a directory,
+// called a claim. A writer acquires a claim by renaming new/ID to claim/KEY. The file system rejects the rename
+// unless the target is absent or empty, so a claim contains at most one ID/.
 //
-// Every change to an object is a single rename out of claim/KEY/ID/ (new content or metadata) or into it (a
-// file to delete). The rename fails unless ID still holds the claim at that instant. It is therefore safe
-// to break a claim at any time by removing claim/KEY/ID, whether or not the holder is dead and regardless
-// of clocks. A holder that was merely slow finds its directory gone, can make no further change, and starts
-// over. Waiters break a claim that has had the same holder for Options.Patience. A writer also breaks its
-// own claim after losing its connection.
+// Every change to an object's files is a rename out of claim/KEY/ID/ (new content or metadata) or into it (a
+// file to delete). The rename fails unless ID still holds the claim at that instant. It is therefore safe to
+// break a claim at any time by removing claim/KEY/ID, whether or not the holder is dead and regardless of
+// clocks. A holder that was merely slow finds its directory gone, can make no further change, and starts over.
+// Waiters break a claim that has had the same holder for Options.Patience. A writer also breaks its own claim
+// when it retries after losing its connection.
 //
 // As a result, a check made under a claim (does the object exist, does it still have this version) remains
 // valid until the rename that follows. Creating an object also uses the plain SFTP rename, which never
-// overwrites. Package dir does not know about claims, so a directory must not be written over SFTP and
-// directly at the same time.
+// overwrites. Package dir does not know about claims, so a directory must not be written over SFTP and directly
+// at the same time.
 //
 // # Durability and visibility
 //
-// Content and metadata are synced before they are renamed into place, and their directory is synced after
-// each rename. An object is therefore either complete, with its metadata, or absent. This needs two
-// extensions, both provided by OpenSSH. Without fsync@openssh.com, durability depends on the server.
-// Without posix-rename@openssh.com, all writes fail.
+// A writer syncs the metadata and content files, and then renames them into place in that order. It syncs their
+// directory after each rename. A new object is therefore either complete, with its metadata, or absent. During
+// a Replace, a reader can see the new metadata with the old content.
+//
+// Writes rely on two extensions, both provided by OpenSSH. Without fsync@openssh.com, durability depends on the
+// server. Without posix-rename@openssh.com, all writes fail.
 //
 // # Versions
 //
-// SFTP reports modification times in whole seconds and has no inode numbers. A version consists of that
-// time, the size, and a hash of the first 32 KiB. Replace always advances the time.
+// SFTP reports modification times in whole seconds and has no inode numbers. A version consists of that time,
+// the size, and a hash of the first 32 KiB. Replace always advances the time.
 package sftp

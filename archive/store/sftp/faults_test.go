@@ -168,7 +168,9 @@ func TestSilent(t *testing.T) {
 	}
 	server.Freeze()
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(10*time.Millisecond, cancel) // Put must return whether ctx is canceled before or during the call.
+	// The timing does not matter: Put must return context.Canceled if ctx is canceled before or during the
+	// call.
+	time.AfterFunc(10*time.Millisecond, cancel)
 	if err := s.Put(ctx, "b", store.Bytes([]byte("x")), nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("put: %v", err)
 	}

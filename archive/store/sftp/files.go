@@ -102,8 +102,8 @@ func (c *session) upload(ctx context.Context, f *sftp.File, body store.Body) err
 	return nil
 }
 
-// bodyReader reads a body until its context is canceled. It records any error, so that it can be
-// distinguished from a server error.
+// bodyReader reads the body of an upload until its context is canceled. It records read errors, so that the
+// caller can distinguish them from server errors.
 type bodyReader struct {
 	ctx context.Context
 	r   io.Reader
@@ -144,7 +144,8 @@ func (c *session) sync(f *sftp.File) error {
 	return f.Sync()
 }
 
-// mkdirAll creates dir and any missing parents, making each durable before creating the next.
+// mkdirAll creates dir and any missing parents. After creating a directory, it syncs the parent to make the new
+// directory durable.
 func (c *session) mkdirAll(dir string) error {
 	info, err := c.Stat(dir)
 	if err == nil && info.IsDir() {

@@ -27,7 +27,8 @@ func (k *claim) install(key string, hasMeta, createOnly bool) error {
 	return errDirKeepsVanishing
 }
 
-// installOnce renames the metadata into place and then the content, syncing the directory after each. If
+// installOnce renames an object's staged metadata file into place and then its content file, syncing the
+// directory after each. If hasMeta is false, it removes any old metadata file instead of installing one. If
 // createOnly is set, the object must not exist.
 func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	dir := k.store.path(parent(key))
@@ -63,8 +64,9 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	return in.sync()
 }
 
-// remove deletes a file, if it exists. It first moves the file into the staging directory, so that the
-// deletion fails if another writer has removed that directory as a stale lock.
+// remove deletes a file, if it exists, provided that this writer still holds the object's lock. To enforce
+// that, it first moves the file into the writer's staging directory. Another writer breaks the lock by removing
+// that directory, which makes the move fail.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,7 +90,8 @@ func (k *claim) checkHeld() error {
 	return err
 }
 
-// prune removes dir and its parents as long as they are empty, and makes the removal durable.
+// prune removes dir and its parents as long as they are empty, and makes the removal durable. It never removes
+// the store's root directory.
 func (s *Store) prune(c *session, dir string) error {
 	for dir != "." && c.RemoveDirectory(s.path(dir)) == nil {
 		dir = parent(dir)

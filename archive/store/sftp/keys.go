@@ -28,7 +28,7 @@ func (k *keys) close() {
 	}
 }
 
-// defaultKeys lists the key files in ~/.ssh that are tried, in order.
+// defaultKeys lists the private key files in ~/.ssh that are tried, in order, if Options.Key is empty.
 var defaultKeys = []string{"id_ed25519", "id_ecdsa", "id_rsa"}
 
 func (o Options) loadKeys() (*keys, error) {

@@ -18,8 +18,10 @@ import (
 // hostVerifier checks the server's host key against known_hosts files.
 type hostVerifier struct {
 	address string
-	files   []string // known_hosts files; errors suggest adding new keys to the first
-	check   ssh.HostKeyCallback
+	// files holds the paths of the known_hosts files. Error messages suggest adding a new host key to the first
+	// file.
+	files []string
+	check ssh.HostKeyCallback
 }
 
 func (s *Store) loadKnownHosts() (*hostVerifier, error) {
@@ -49,8 +51,9 @@ func (s *Store) loadKnownHosts() (*hostVerifier, error) {
 	return k, nil
 }
 
-// algorithms returns the host key algorithms to negotiate, or nil for any. It allows only the key types
-// already known for the server, because a key of another type would look like a changed key.
+// algorithms returns the host key algorithms to negotiate, or nil to allow any. If known_hosts has keys for the
+// server, it allows just their types, because a key of another type would look like a changed key. It returns
+// nil if known_hosts names a certificate authority for the server.
 func (k *hostVerifier) algorithms() []string {
 	dummyKey, err := ssh.NewPublicKey(ed25519.PublicKey(make([]byte, ed25519.PublicKeySize)))
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// List implements [store.Store]. SFTP cannot read part of a directory, so List reads each directory
-// completely, unless it is large and known to be unchanged; see [tails]. A live replica may
-// also allow [Store.probeTail].
+// List implements [store.Store]. SFTP cannot read part of a directory, so List normally reads each directory
+// completely. It has two shortcuts for large directories. If a directory is unchanged, List can reuse cached
+// entries; see [tails]. If the caller allows it through ctx, List can find new files by guessing their names;
+// see [Store.probeTail].
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return store.Listing(prefix, s.options.Observer, func(yield func(store.Object, error) bool) error {
 		if found, ok, err := s.probeTail(ctx, prefix); err != nil {
@@ -30,9 +31,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. A
-// missing directory is treated as empty. If the object named by Options.Anchor is missing too, the disk is
-// not mounted, and readDir returns an error.
+// readDir returns the entries of dir, omitting metadata files and names that sort before the from argument; see
+// [files.Wanted]. A missing directory is treated as empty. However, if the object named by Options.Anchor is
+// missing too, the disk is not mounted, and readDir returns an error.
 func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := s.tails.read(c, s.path(dir), from)

@@ -12,11 +12,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// maxConcurrentProbes is the number of names that are tested per round trip.
+// maxConcurrentProbes limits the concurrent requests that check whether guessed file names exist.
 const maxConcurrentProbes = 256
 
-// probeTail returns the last objects of a large directory without reading it, if ctx allows that; see package
-// probe. If ok is false, the caller must read the directory.
+// probeTail finds the newest objects of a large directory by guessing their names instead of reading the
+// directory. The caller of List must allow this through ctx; see package probe. If ok is false, List must read
+// the directory.
 func (s *Store) probeTail(ctx context.Context, prefix string) (found []store.Object, ok bool, err error) {
 	tail := probe.From(ctx, prefix)
 	if tail == nil {

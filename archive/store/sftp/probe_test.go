@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A replica's poll of a busy archive transfers the same amount of data whatever the number of old segments. It
-// also finds a segment that is too long to guess, and a new epoch.
+// Polling a busy archive is cheap, because a poll guesses the file names of new segments (files of commits).
+// With correct guesses, a poll transfers at most a tenth of the bytes of a full directory listing. The test
+// also checks that polling finds a new epoch, and a segment whose name it cannot guess.
 func TestPollCost(t *testing.T) {
 	const sftpServer, old = "/usr/lib/openssh/sftp-server", 2000
 	if _, err := os.Stat(sftpServer); err != nil {
@@ -36,14 +37,17 @@ func TestPollCost(t *testing.T) {
 		}
 	}
 	trail, end := restore.NewTrail(restore.NewSource(open(t, options(server, root)), "app")), old
-	// update archives segments of the given lengths and polls once.
+	// The update helper adds one segment file to the archive for each argument, which is the segment's number
+	// of commits. It then polls once and returns the number of bytes that the server sent.
 	update := func(lengths ...int) (transferred int64) {
 		t.Helper()
 		for _, n := range lengths {
 			w.Run(fmt.Sprintf("raw %d-%d", end+1, end+n))
 			end += n
 		}
-		_ = os.Truncate(responses, 0) // The file does not exist before the first poll.
+		// Reset the log of the server's responses. Ignore the error, because the file does not exist before the
+		// first poll.
+		_ = os.Truncate(responses, 0)
 		head, _, err := trail.Poll(t.Context())
 		if err != nil || head.Position.TXID != walstream.TXID(end) {
 			t.Fatalf("head %s, %v; want transaction %d", head.Position, err, end)
@@ -63,7 +67,9 @@ func TestPollCost(t *testing.T) {
 	}
 	w.Run(fmt.Sprintf("raw %d-%d", end+1, end+200))
 	end += 200
-	later := time.Now().Add(5 * time.Second) // instead of waiting for the next second
+	// Advance the directory's modification time so that the poll notices the change. SFTP reports whole
+	// seconds, so the test would otherwise have to wait.
+	later := time.Now().Add(5 * time.Second)
 	if err := os.Chtimes(filepath.Join(root, folder.Level(layout.LevelRaw)), later, later); err != nil {
 		t.Fatal(err)
 	}

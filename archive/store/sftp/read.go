@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// headSize is the number of bytes, one packet's worth, that are read when an object is opened. They are
-	// hashed into its version.
+	// headSize is the maximum number of bytes that are read from the start of an object when it is opened. They
+	// fit in one SFTP packet and are hashed into the object's version.
 	headSize = 32 << 10
-	// chunk is the number of bytes that a reader fetches at a time, as pipelined packets.
+	// chunk is the maximum number of bytes that a reader fetches at a time, with pipelined SFTP requests.
 	chunk = 1 << 20
 )
 
@@ -40,8 +40,9 @@ func (s *Store) Stat(ctx context.Context, key string) (_ store.Object, err error
 	return f.object, nil
 }
 
-// Get implements [store.Store]. The reader keeps the file open, so it returns the original content even if
-// the object is deleted or replaced meanwhile. That holds only as long as the connection lasts.
+// Get implements [store.Store]. The reader keeps the file open, so it returns the original content even if the
+// object is deleted or replaced meanwhile. After a lost connection, the reader reopens the object and fails if
+// it is gone or has changed.
 func (s *Store) Get(ctx context.Context, key string, offset,
 	length int64) (_ io.ReadCloser, _ store.Object, err error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckRange(offset)); err != nil {
@@ -82,8 +83,8 @@ func (c *session) closeAsync(f *sftp.File) {
 }
 
 // open opens an object and reads its metadata, which is in a separate file. It reads the metadata before and
-// after opening the object, and retries if the two differ. That check suffices because Put writes the
-// metadata first and Delete removes it last.
+// after opening the object, and retries if the two reads differ. That check protects against a concurrent Put
+// or Delete, because Put writes the metadata first and Delete removes it last.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
 		f, consistent, err := s.openOnce(c, key)
@@ -100,8 +101,9 @@ func (s *Store) open(c *session, key string) (*file, error) {
 	return nil, errors.New("object was replaced repeatedly while being read")
 }
 
-// openOnce makes one attempt to open an object, and reports whether the metadata is known to belong to it.
-// The caller must close a non-nil file even if there is an error.
+// openOnce makes one attempt to open an object and read its metadata file. The consistent result is false if a
+// concurrent write may have made the two mismatch. The caller must close a non-nil file even if there is an
+// error.
 func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err error) {
 	before, err := c.readFile(s.path(files.MetaName(key)))
 	if err != nil {
@@ -129,9 +131,9 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta reports whether the object exists and has no metadata file. The caller needs this check if
-// the metadata file was absent both before and after it opened the object. The opened object might still have
-// had metadata, if it was created and deleted between those two reads.
+// confirmNoMeta reports whether the object exists and has no metadata file. It guards against a race in opening
+// an object. The caller looks for the metadata file before and after opening. Both lookups miss the file if
+// other writers create and delete the object between them.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err
@@ -140,7 +142,8 @@ func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	return !meta, err
 }
 
-// readFile returns the content of a small file, or nil if it does not exist.
+// readFile returns the content of a small file, up to [files.MaxMeta] bytes. It returns nil if the file does
+// not exist.
 func (c *session) readFile(name string) ([]byte, error) {
 	f, err := c.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -176,8 +179,9 @@ func (f *file) describe(key string) error {
 	return nil
 }
 
-// addMeta decodes the metadata into f.object. SFTP truncates modification times to seconds, so if the
-// metadata has a timestamp in the same second, addMeta uses that as the modification time.
+// addMeta decodes the metadata into f.object. It also restores the precision of the modification time, which
+// SFTP truncates to whole seconds. If the metadata has a timestamp within the same second, that timestamp
+// becomes the modification time.
 func (f *file) addMeta(text []byte) (err error) {
 	if f.object.Meta, err = files.DecodeMeta(text); err != nil {
 		return fmt.Errorf("read %s: %w", files.MetaName(f.object.Key), err)
@@ -211,7 +215,7 @@ type reader struct {
 	ctx      context.Context
 	store    *Store
 	file     *file
-	buffered []byte // fetched but not yet returned
+	buffered []byte // Bytes that are fetched but that Read has not yet returned.
 	at, end  int64  // range that remains to be fetched
 	closed   bool
 }
@@ -243,8 +247,8 @@ type piece struct {
 	bytes []byte
 }
 
-// fill fetches the next chunk. After a reconnect it reopens the object, and returns [store.ErrChanged] if
-// the version differs.
+// fill fetches the next chunk into the buffer. After a reconnect it reopens the object, and returns
+// [store.ErrChanged] if the object's version has changed.
 func (r *reader) fill() error {
 	was, at, size := r.file, r.at, min(chunk, r.end-r.at)
 	got, err := withRetry(r.ctx, r.store, func(c *session) (piece, error) {

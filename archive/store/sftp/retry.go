@@ -15,11 +15,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withRetry calls f with an SFTP session. It retries with backoff, up to Options.Attempts attempts in
-// total, if the connection is lost or another writer removes the object lock that f holds.
+// withRetry calls f with an SFTP session. It retries with backoff, up to Options.Attempts attempts in total, if
+// the connection is lost or another writer removes the object lock that f holds.
 //
-// withRetry returns as soon as ctx is canceled. In that case f finishes in the background, so it must check
-// ctx between requests. If f then succeeds, its result is passed to cleanup, which may be nil.
+// withRetry returns as soon as ctx is canceled. In that case f continues in the background, so a long-running f
+// should check ctx. If f then succeeds, its result is passed to cleanup, which may be nil.
 func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error), cleanup func(T)) (T, error) {
 	for failed := 1; ; failed++ {
 		v, err := await(ctx, func() (v T, err error) {
@@ -39,7 +39,8 @@ func withRetry[T any](ctx context.Context, s *Store, f func(*session) (T, error)
 	}
 }
 
-// await runs f in a goroutine and returns its result, or the cause if ctx is canceled first.
+// await runs f in a goroutine and returns its result. If ctx is canceled first, await returns the context's
+// cause, and a later successful result goes to cleanup, which may be nil.
 func await[T any](ctx context.Context, f func() (T, error), cleanup func(T)) (v T, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return v, err
@@ -49,7 +50,8 @@ func await[T any](ctx context.Context, f func() (T, error), cleanup func(T)) (v 
 		err error
 	}
 	done := make(chan result)
-	// The goroutine cannot leak: an unresponsive connection closes after Options.Timeout.
+	// A dead server cannot block this goroutine forever, because a silent connection closes after
+	// Options.Timeout.
 	go func() {
 		v, err := f()
 		select {
@@ -112,15 +114,17 @@ func isConnLost(err error) bool {
 		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) || errors.As(err, &network)
 }
 
-// isLocalError reports whether err is a trustError or a bodyError.
+// isLocalError reports whether err comes from SSH keys, authentication or host verification (a trustError), or
+// from reading the data to upload (a bodyError).
 func isLocalError(err error) bool {
 	var trust trustError
 	var body bodyError
 	return errors.As(err, &trust) || errors.As(err, &body)
 }
 
-// isStatusError reports whether err is a raw SFTP status. That is typically the generic failure used for
-// everything without its own code, such as an existing name, a non-empty directory or a full disk.
+// isStatusError reports whether err is an error response from the SFTP server, other than "not found",
+// "permission denied" or EOF. That is typically SFTP's generic failure code, which covers an existing name, a
+// non-empty directory and a full disk.
 func isStatusError(err error) bool {
 	var status *sftp.StatusError
 	return errors.As(err, &status)

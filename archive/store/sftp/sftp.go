@@ -42,9 +42,9 @@ type Options struct {
 	// lock is removed. The default is 10 s.
 	Patience time.Duration
 
-	// Anchor is the key of an object that exists whenever the server's disk is mounted. While it is missing,
-	// operations on other keys return [store.ErrNotMounted] instead of reporting missing files or creating the
-	// directory. If Anchor is empty, there is no check.
+	// Anchor is the key of an object that exists whenever the server's disk is mounted. An operation on another
+	// key checks for this object before it reports a missing file or creates the store's directory. If the
+	// object is missing, the operation returns [store.ErrNotMounted]. An empty Anchor disables the check.
 	Anchor string
 
 	Observer store.Observer // may be nil

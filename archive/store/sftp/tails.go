@@ -10,49 +10,56 @@ import (
 )
 
 const (
-	// timeStep is long enough for a directory's modification time to advance. That time has a resolution of
-	// one second in SFTP, and two on FAT file systems.
+	// timeStep is a delay after which a new change to a directory is sure to get a later modification time.
+	// Such times have a resolution of one second in SFTP, and two seconds on FAT file systems.
 	timeStep = 2500 * time.Millisecond
-	// maxTailAge limits how long a listing is reused, in case a tool resets the directory's modification time.
+	// maxTailAge limits how long a cached directory listing is reused. It covers changes that go unnoticed
+	// because a tool has reset the directory's modification time.
 	maxTailAge = time.Minute
-	// maxSkew is how much newer than its directory a file may appear, because the writer sets the file's time
-	// from its own clock. If a file is newer than that, the directory's listing is not cached.
+	// maxSkew is the tolerated difference between a writer's clock, which sets file times, and the server's
+	// clock, which sets directory times. If a file is newer than its directory by more than maxSkew, the
+	// directory's time is unreliable, and its listing is not cached.
 	maxSkew = 10 * time.Second
 
 	maxTails       = 256  // maximum number of directories cached per store
 	maxTailEntries = 4096 // maximum number of entries cached per directory
 )
 
-// tails caches the last entries of large directories, so that polling an unchanged directory takes one
-// request instead of one per hundred files. The zero value is ready to use, and it is safe for concurrent
-// use.
+// tails caches the last entries of large directories. Reading an unchanged directory then takes one request
+// instead of one per hundred files. The zero value is ready to use, and it is safe for concurrent use.
 //
-// A directory counts as unchanged as long as its modification time stays the same. Two changes in quick
-// succession can have the same time, so a listing is reused only if it started at least timeStep after that
-// time was first seen. The clocks of client and server need not agree.
+// A directory counts as unchanged as long as its modification time stays the same. However, two changes in
+// quick succession can get the same modification time. A listing is therefore reused only if it started at
+// least timeStep after the client first saw that modification time. The clocks of client and server need not
+// agree.
 type tails struct {
 	mu    sync.Mutex
 	byDir map[string]tail
 }
 
-// tail describes the last read of a large directory.
+// tail is the cached result of reading a large directory.
 type tail struct {
 	modified time.Time // the directory's modification time; zero if unknown
-	seen     time.Time // local time at which modified was first seen
-	read     time.Time // local time at which the read started; zero if entries must not be reused
-	size     int       // number of entries in the directory
-	from     string
-	entries  []fs.FileInfo // the entries that a listing starting at the name from may need; see files.Wanted
+	// seen is the local time at which the client first saw this modification time on the directory.
+	seen time.Time
+	// read is the local time at which the directory listing started. It is zero if the listing must not be
+	// reused.
+	read time.Time
+	size int // number of entries in the directory
+	from string
+	// entries holds the cached directory entries. It omits metadata files and names that sort before the from
+	// field; see files.Wanted.
+	entries []fs.FileInfo
 }
 
-// dirReader is the part of a session that tails uses.
+// dirReader is the subset of an SFTP session's methods that the cache of directory listings needs.
 type dirReader interface {
 	Stat(dir string) (fs.FileInfo, error)
 	list(dir string) ([]fs.FileInfo, error)
 }
 
-// read returns the entries of dir that a listing starting at the name from may need; see [files.Wanted]. It
-// uses the cache if the directory has not changed.
+// read returns the entries of dir, omitting metadata files and names that sort before the from argument; see
+// [files.Wanted]. It can answer from the cache if the directory is large and has not changed.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]
@@ -78,8 +85,9 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 		return entries, nil
 	}
 	next := tail{modified: last.modified, seen: last.seen, size: len(all), from: from}
-	// Gateways to object stores do not update a directory's time. A file that is newer than its directory
-	// reveals such a server.
+	// SFTP gateways to object stores do not update a directory's modification time, so they would make a cached
+	// listing look current. A file that is much newer than its directory reveals such a server. Cache the
+	// entries only if there is no such file.
 	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified.Add(maxSkew)) }) {
 		next.read, next.entries = started, entries
 	}
@@ -92,14 +100,15 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	return entries, nil
 }
 
-// size returns the number of entries that dir had when it was last found to be large, or 0 if it never was.
+// size returns the number of entries that dir had when it was last cached, or 0 if dir is not in the cache.
 func (t *tails) size(dir string) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.byDir[dir].size
 }
 
-// wanted returns a new slice with the entries that [files.Wanted] accepts.
+// wanted filters directory entries into a new slice. It omits metadata files and names that sort before the
+// from argument; see [files.Wanted].
 func wanted(all []fs.FileInfo, from string) (entries []fs.FileInfo) {
 	for _, e := range all {
 		if files.Wanted(e.Name(), from) {

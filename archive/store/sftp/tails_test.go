@@ -23,7 +23,8 @@ func (f fakeFile) ModTime() time.Time { return f.modified }
 // fakeDir is a remote directory whose times have a resolution of one second.
 type fakeDir struct {
 	fakeFile
-	frozen  bool // the server does not update the directory's time
+	// frozen simulates a server that does not update the directory's modification time when a file is added.
+	frozen  bool
 	entries []fs.FileInfo
 	reads   int
 }
@@ -42,8 +43,9 @@ func (d *fakeDir) add(name string) {
 	}
 }
 
-// An unchanged large directory is served from the cache. Every change is seen immediately, even if it falls
-// in the same second as the previous one or the server never updates the directory's time.
+// The listing of an unchanged large directory is served from the cache, but new files are seen immediately. The
+// test adds several files within one second. It also simulates a server that never sets the directory's
+// modification time.
 func TestTails(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -22,7 +22,8 @@ const (
 	oldMeta    = "old-meta"
 )
 
-// maxConcurrentDeletes is the number of deletes that run in parallel, since each takes several round trips.
+// maxConcurrentDeletes is the number of objects that one Delete call removes in parallel. Each removal takes
+// several round trips.
 const maxConcurrentDeletes = 8
 
 // Put implements [store.Store].
@@ -76,7 +77,8 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 	if err != nil {
 		return "", err
 	}
-	versions := make(chan string, 1) // receives the version written by the successful attempt
+	// The callback below, which may be retried, sends the object's new version here once the write succeeds.
+	versions := make(chan string, 1)
 	err = s.withClaim(ctx, key, func(c *session, k *claim) error {
 		at := time.Now()
 		if err := k.write(ctx, newContent, store.Bytes(content), at); err != nil {
@@ -185,9 +187,11 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	})
 }
 
-// withClaim calls f with a new staging directory and removes the directory afterwards. If the connection is
-// lost or another writer removes f's lock, it calls f again with another directory. After staging its
-// files, f must lock the object by calling acquire.
+// withClaim runs f, which changes the object with the given key. It gives f a new directory for temporary files
+// and removes the directory afterward. f must lock the object by calling acquire before it changes the object.
+//
+// If the connection is lost or another writer breaks the lock, withClaim retries f with a new directory. If the
+// last attempt loses its connection, its directory is left behind.
 func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
 	var before *claim // The previous attempt's staging directory, which a retry cleans up.
 	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {
