@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a restore by time fails if the first segment after the target time is dated in
-// the future. The primary's clock must have run ahead, so that segment's commits may really have preceded
-// the target.
+// TestDatedAhead checks that a restore by time fails if the first segment after the target time is dated
+// minutes into the future. The primary's clock must have run ahead, so that segment's commits may really have
+// preceded the target. The restore succeeds once the segment's date is only seconds away.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -33,8 +33,9 @@ func TestDatedAhead(t *testing.T) {
 	})
 }
 
-// TestTimesThatGoBack archives some segments with a clock that is two hours ahead. A restore by time must
-// still find commits made after the clock was corrected.
+// TestTimesThatGoBack checks that a restore by time finds recent commits even if older ones have wrong times.
+// Transactions 11 to 20 are dated two hours ahead. Restores to the times of transactions 25 to 40 must select
+// exactly those transactions.
 func TestTimesThatGoBack(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1")
@@ -60,9 +61,9 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween checks targets that lie between two restore points. A TXID there, or a time within a gap
-// of the archive, must yield an error that names both points. With Target.Before, the earlier point must be
-// selected instead.
+// TestMomentsBetween checks restore targets that lie between two restore points. A target TXID must yield an
+// error that names both points. A target time must do so only if it falls in a gap of the archive. With
+// Target.Before, the restore must select the earlier point instead of failing.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }

@@ -113,9 +113,12 @@ func TestEveryDamageIsTold(t *testing.T) {
 // undetectable lists the objects whose removal cannot be detected, because the remainder looks like an
 // earlier state of the archive or like the result of retention.
 var undetectable = map[string]bool{
-	// Another level has the same transactions.
+	// Removing one of these segments goes unnoticed, because another compaction level holds the same
+	// transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	"1/0/4-4":   true,                                // A snapshot ends at this transaction.
+	// The gap left by this segment ends at a snapshot. Such a gap is not reported, because its transactions may
+	// never have been archived.
+	"1/0/4-4":   true,
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.
 	"1/9/1":     true, "1/9/4": true, "3/9/12": true, // These are snapshots. If one is removed, the other two remain.

@@ -19,15 +19,18 @@ type opened struct {
 	step   Step
 	header ltxfile.Header
 	head   []byte // the header's bytes
-	end    int64  // Offset just after the last page frame, from which the index is read.
-	data   []byte // the entire object; nil if it is too large
-	attrs  store.Object
-	// the object's metadata; zero in a Litestream replica, and without checksums if the metadata was lost
+	// end is the byte offset in the object just after the last page frame. Reading the page index starts at
+	// this offset.
+	end   int64
+	data  []byte // the entire object; nil if it is too large
+	attrs store.Object
+	// contents is the object's parsed metadata. It is zero for a Litestream replica. It has no checksums if the
+	// object was copied without its metadata.
 	contents layout.Contents
 }
 
-// open reads and validates the header and trailer of an object. An object of at most small bytes is read
-// into memory entirely. Errors name the object.
+// open reads and validates the header and trailer of an object. The small argument is the size in bytes up to
+// which the entire object is read into memory. Errors name the object.
 func open(ctx context.Context, st store.Store, step Step, small int64) (*opened, error) {
 	o := &opened{step: step}
 	if err := o.read(ctx, st, small); err != nil {
@@ -123,8 +126,8 @@ func (o *opened) fetch(ctx context.Context, st store.Store, offset int64, b []by
 	return nil
 }
 
-// index reads the object's page index and groups the pages into chunks of the given size. It calls the
-// function page for each entry; see [ltxfile.ReadIndex].
+// index reads the object's page index and groups the pages into chunks of at most the given size in bytes. It
+// calls the page callback for each index entry; see [ltxfile.ReadIndex].
 func (o *opened) index(ctx context.Context, st store.Store, chunk int64,
 	page func(chunk int, no uint32)) (_ *ltxfile.Index, err error) {
 	var r io.ReadCloser

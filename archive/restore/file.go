@@ -32,14 +32,14 @@ type FileOptions struct {
 // leftoverPrefix is the name prefix of the temporary file of a restore.
 const leftoverPrefix = ".lsnode-restore-"
 
-// File executes a plan and stores the database at path. It writes a temporary file in the same directory,
-// with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably. Until the
-// rename, path is unchanged. The exception is Force with an existing -wal, -shm or -journal file: these and
-// the old database are removed first, so for a moment there is no file at path.
+// File executes a restore plan and stores the database at path. It writes a temporary file in the same
+// directory, with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably.
+// Until the rename, path is unchanged. The exception is Force with an existing -wal, -shm or -journal file:
+// these and the old database are removed first, so for a moment there is no file at path.
 //
-// The new file inherits the owner, group and mode of the file it replaces. File also removes the temporary
-// files of killed restores to the same path. Errors wrap [ErrExists] or [ErrInUse], or come from [Write] or
-// the file system.
+// The new file inherits the mode of the file it replaces and, where permitted, its owner and group. If file
+// locks are supported, File also removes the temporary files of killed restores to the same path. Errors wrap
+// [ErrExists] or [ErrInUse], or come from [Write] or the file system.
 func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptions) (result Result, err error) {
 	defer func() {
 		if err != nil {
@@ -86,8 +86,8 @@ func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptio
 	return result, nil
 }
 
-// realPath returns the absolute path with symbolic links resolved, so that a restore replaces the database
-// and not a link to it.
+// realPath returns the absolute path with symbolic links resolved, so that a restore replaces the database and
+// not a link to it. If the file does not exist, no links are resolved.
 func realPath(path string) (string, error) {
 	real, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -99,7 +99,8 @@ func realPath(path string) (string, error) {
 	return filepath.Abs(real)
 }
 
-// renameIntoPlace renames f to path and syncs the directory. placed reports whether the rename happened.
+// renameIntoPlace renames f to path and syncs the directory. The placed result reports whether the rename
+// happened, even if there is an error.
 func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err error) {
 	old, err := lockExisting(path, force)
 	if err != nil {
@@ -131,8 +132,8 @@ func renameIntoPlace(f *os.File, path string, force bool) (placed bool, err erro
 	return true, durable.SyncDir(filepath.Dir(path))
 }
 
-// createTemp creates the temporary file for a restore to path. The file is locked while it is open, which
-// distinguishes it from the leftover of a killed process.
+// createTemp creates the temporary file for a restore to path. If file locks are supported, the file stays
+// locked while it is open. The lock distinguishes it from a file that a killed restore left behind.
 func createTemp(path string) (*os.File, error) {
 	for {
 		f, err := os.CreateTemp(filepath.Dir(path), leftoverPrefix+filepath.Base(path)+"-*")
@@ -142,7 +143,7 @@ func createTemp(path string) (*os.File, error) {
 		if _, err := durable.Flock(f, true); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
-		// Another restore may have removed the file as a leftover before it was locked.
+		// Another restore may have found the new file before it was locked, and removed it as abandoned.
 		if _, err := os.Lstat(f.Name()); err == nil {
 			return f, nil
 		} else if !errors.Is(err, fs.ErrNotExist) {
@@ -154,7 +155,8 @@ func createTemp(path string) (*os.File, error) {
 	}
 }
 
-// removeLeftovers removes the temporary files that dead processes left for path.
+// removeLeftovers removes the temporary files that killed restores to path left behind. It removes nothing if
+// file locks are not supported.
 func removeLeftovers(path string) error {
 	dir := filepath.Dir(path)
 	entries, err := os.ReadDir(dir)
@@ -188,7 +190,8 @@ func removeLeftover(name string) (err error) {
 	case err != nil:
 		return err
 	case !locked:
-		return nil // another restore is writing it
+		// Another restore holds the lock and is still writing this temporary file.
+		return nil
 	}
 	if err := os.Remove(name); !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Errors of a restore or a check. The wrapping error names the object or the range.
+// Errors of a restore or an archive check. They are returned wrapped, with details such as an object's key or a
+// range of transactions.
 var (
 	// ErrNoDatabase means that the archive has nothing for the database.
 	ErrNoDatabase = errors.New("the archive does not hold this database")
@@ -57,7 +58,7 @@ const maxStrays = 10
 func (f *Folder) Litestream() bool { return f.Manifest.Epoch == 0 }
 
 // add records a listed key in f.Objects if it names a segment or snapshot, and otherwise in f.Strays, up to
-// maxStrays. rest is the key without the folder's prefix. Both the S3 and the directory layout are
+// maxStrays. The rest argument is the key without the folder's prefix. Both the S3 and the directory layout are
 // recognized.
 func (f *Folder) add(key, rest string, size int64) {
 	level, name, directory := splitLevel(rest)
@@ -72,7 +73,8 @@ func (f *Folder) add(key, rest string, size int64) {
 	f.Objects = append(f.Objects, Object{Segment: segment, Size: size})
 }
 
-// splitLevel splits "0003/NAME" or "ltx/3/NAME". The level is -1 if rest has neither form.
+// splitLevel splits a relative key such as "0003/NAME" (S3 layout) or "ltx/3/NAME" (directory layout) into its
+// compaction level and name. The level is -1 if the key has neither form.
 func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 	tail, directory := strings.CutPrefix(rest, "ltx/")
 	digits, name, _ := strings.Cut(tail, "/")
@@ -88,12 +90,13 @@ func splitLevel(rest string) (level layout.Level, name string, directory bool) {
 	return layout.Level(digits[0] - '0'), name, directory
 }
 
-// Chain lists the epoch folders that make up one history of a database, newest first. Each folder is
-// followed by its parent, the folder whose transactions it continues.
+// Chain lists the archive folders, one per epoch, that make up one history of a database, newest first. Each
+// folder is followed by its parent: the folder of the earlier epoch whose transactions it continues.
 type Chain []*Folder
 
-// limit returns the last TXID that a restore may read from the folder at index i: the earliest point at
-// which a newer folder branches off. The newest folder has no limit.
+// limit returns the last TXID that a restore may read from the epoch at index i. Each newer epoch continues the
+// history from some TXID and replaces everything after it, so the limit is the lowest such TXID. The newest
+// epoch has no limit.
 func (c Chain) limit(i int) walstream.TXID {
 	limit := walstream.TXID(math.MaxUint64)
 	for _, child := range c[:i] {
@@ -114,8 +117,8 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// stepsUntil returns the objects that end at or before target. It omits objects beyond the point at which a
-// newer folder branches off.
+// stepsUntil returns the segments and snapshots that end at or before target. It omits an older epoch's objects
+// that end after the TXID from which a newer epoch continues the history.
 func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {
@@ -129,8 +132,8 @@ func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	return steps
 }
 
-// newest returns the newest boundary at or before target, or 0 if there is none. A boundary is a
-// transaction at which an object ends.
+// newest returns the highest TXID at or before target at which a segment or snapshot ends, or 0 if there is
+// none. It ignores an older epoch's objects that end after the TXID from which a newer epoch continues.
 func (c Chain) newest(target walstream.TXID) (boundary walstream.TXID) {
 	for i, f := range c {
 		limit := min(target, c.limit(i))
@@ -154,9 +157,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices reports whether the folders in c are enough for a restore to target, so that no older folder must
-// be listed. They are enough if the oldest folder has no parent. They are also enough if c has a snapshot at
-// or before target that includes all transactions inherited from that parent.
+// suffices reports whether the epochs in c are enough for a restore to target, so that no older epoch must be
+// listed. They are enough if the oldest of them does not continue an earlier epoch. Otherwise c needs a
+// snapshot at or before target that includes the last transaction inherited from that earlier epoch.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -166,8 +169,9 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment returns a [Hole] error for the transactions first to last, which no object contains. If the
-// range spans several folders, the Hole's segment covers only the part in the oldest of them.
+// missingSegment returns a [Hole] error that reports the given range of transactions as missing from the
+// archive. If the range spans several epochs, the message names the whole range, but the error's Min and Max
+// fields cover only the oldest epoch's part.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

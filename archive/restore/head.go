@@ -12,26 +12,29 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Head is the newest state of a database in one destination, together with the history that it belongs to.
+// Head is the newest state of a database in one archive destination. It also identifies the history that the
+// state belongs to.
 type Head struct {
 	// Manifest is the manifest of the newest epoch. It names the cluster and the position at which that epoch
 	// started. It is zero for a Litestream replica.
 	Manifest layout.Epoch
-	// Position is that of the last archived transaction. Its checksum is zero if the archive records none, and
-	// its epoch is zero in a Litestream replica.
+	// Position is the position of the last archived transaction. Its checksum is zero if the archive records
+	// none. Its epoch is zero in a Litestream replica.
 	Position walstream.Position
 	Time     time.Time // commit time at Position; zero if the archive has no metadata for it, as in a Litestream replica
 	// Fingerprints identify the history of a Litestream replica, which records neither a cluster nor database
-	// checksums. They describe its last object and its newest snapshot, in that order.
+	// checksums. The first fingerprint describes the replica's last object. The second, if present, describes
+	// its newest snapshot.
 	Fingerprints []Fingerprint
 }
 
 // Compare returns +1 if h is newer than other, -1 if it is older, and 0 for a tie. Restores and replicas both
-// use it to choose among destinations.
+// use it to choose among archive destinations.
 //
 // Within a cluster, a state is older if the other state's epoch has discarded its last commit (see
-// [Head.Abandons]). Otherwise the higher epoch wins, and then the higher TXID. Epoch numbers of different
-// clusters cannot be compared, so between clusters the more recently created manifest wins.
+// [Head.Abandons]). Otherwise the positions decide: the higher epoch wins, and then the higher TXID. Epoch
+// numbers of different clusters cannot be compared, so between clusters the more recently created manifest
+// wins.
 func (h Head) Compare(other Head) int {
 	switch {
 	case h.OtherCluster(other):
@@ -51,11 +54,12 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// Abandons reports whether h has a later epoch than other, and that epoch started without other's last
-// commit. Both must come from the same cluster.
+// Abandons reports whether h has discarded the last commit of the other head. That is the case if h has a later
+// epoch, and that epoch started without the commit. Both heads must come from the same cluster.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	if p.Checksum == 0 { // The checksum of other is unknown. Assume that it matches, so that only the epoch and TXID decide.
+	// If the other head's checksum is unknown, assume that it matches, so that only the epoch and TXID decide.
+	if p.Checksum == 0 {
 		p.Checksum = h.Manifest.Start.Checksum
 	}
 	return h.Manifest.Epoch > other.Manifest.Epoch && h.Manifest.Left(p)
@@ -70,8 +74,8 @@ func (h Head) Is(p walstream.Position) bool {
 	return h.Position.TXID == p.TXID && h.Position.Checksum == p.Checksum
 }
 
-// Manifest returns the manifest of the newest epoch from which the plan was made. It is zero for a Litestream
-// replica.
+// Manifest returns the manifest (epoch.json) of the newest epoch on the plan's timeline. It is zero for a
+// Litestream replica.
 func (p *Plan) Manifest() layout.Epoch {
 	if len(p.chain) == 0 {
 		return layout.Epoch{}
@@ -79,9 +83,10 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// head returns the Head by which p is compared with the restore points of other destinations. If target is a
-// past TXID or time, the Head has no manifest, so only positions are compared. A later epoch does not change
-// what the database held in the past.
+// head converts p to a [Head], which ranks p against the restore points of other archive destinations. If
+// target names a TXID or a time, the result omits the epoch's manifest, so only positions are compared. A
+// commit that a later epoch discarded then ranks no lower, because the database did hold that commit in the
+// past.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -95,8 +100,8 @@ type Fingerprint struct {
 	Level layout.Level   `json:"level"`
 	Min   walstream.TXID `json:"min"`
 	Max   walstream.TXID `json:"max"`
-	// Directory is true if the object's key has the layout of a local directory, and false for that of S3. See
-	// [layout.Folder].
+	// Directory is true if the object's key names its level as in a local directory ("ltx/0/"), and false if it
+	// does so as on S3 ("0000/"). See [layout.Folder].
 	Directory bool   `json:"directory"`
 	Size      int64  `json:"size"`
 	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum

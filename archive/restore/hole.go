@@ -28,7 +28,7 @@ func (h *Hole) Unwrap() error { return h.Err }
 // Gone reports whether the object is missing rather than damaged.
 func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 
-// IsManifest reports whether the hole is a folder's manifest.
+// IsManifest reports whether the missing or damaged object is an epoch's manifest (epoch.json).
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
 // objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or
@@ -46,8 +46,8 @@ func objectError(step Step, err error) error {
 	return fmt.Errorf("%w %s: %w", ErrReadFailed, step.Key(), err)
 }
 
-// ReadStep opens an object and passes it to consume, which must read it to the end. It verifies the object
-// against its name and metadata, and returns the metadata. Errors name the object.
+// ReadStep opens an object and passes it to the consume callback, which must read it to the end. ReadStep
+// verifies the object against its name and metadata, and returns the metadata. Errors name the object.
 func ReadStep(ctx context.Context, st store.Store, step Step,
 	consume func(*ltxfile.Reader) error) (_ layout.Contents, err error) {
 	defer func() {

@@ -36,7 +36,8 @@ func (x *Inexact) String() string {
 		x.Requested.UTC().Format(time.RFC3339Nano), point(x.TXID, x.Time), next)
 }
 
-// RequireExact returns an error wrapping [ErrBetween] if p.Inexact is set.
+// RequireExact returns an error wrapping [ErrBetween] if the plan may lack commits made before the requested
+// time, that is, if p.Inexact is set.
 func (p *Plan) RequireExact() error {
 	if p.Inexact == nil {
 		return nil

@@ -38,9 +38,11 @@ type ListedEpoch struct {
 	Created  time.Time       `json:"created,omitzero"`
 	Parent   walstream.Epoch `json:"parent"`
 	Branch   walstream.TXID  `json:"branch"`
-	// OnChain means that this is the newest epoch or one of its ancestors, so a default restore may use it.
+	// OnChain means that a default restore may use this epoch. It is the newest epoch, or an earlier one whose
+	// history the newest epoch continues.
 	OnChain bool `json:"on_chain"`
-	// Number of objects that restores ignore because they end after the point where a later epoch branched off.
+	// Beyond counts the objects that a default restore ignores because they end after the TXID from which a
+	// later epoch continues. It is 0 unless OnChain is set.
 	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
 	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot
@@ -56,9 +58,10 @@ type ListedSnapshot struct {
 	Bytes int64          `json:"bytes"`
 }
 
-// List summarizes the archive without reading any pages. It lists each folder, and fetches the commit times
-// of the snapshots and of the ends of each restorable range. Listing.Problems reports unreadable manifests,
-// and gaps that make the newest transaction unrestorable.
+// List summarizes the archive without reading any pages. It lists each epoch's folder, and fetches the commit
+// times of the snapshots and of the ends of each restorable range. Listing.Problems reports gaps that make the
+// newest transaction unrestorable, and missing or damaged manifests of older epochs. If the newest epoch's
+// manifest is unreadable, List returns an error.
 func (s *Source) List(ctx context.Context) (*Listing, error) {
 	all, err := s.survey(ctx)
 	if err != nil {
@@ -91,8 +94,8 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 	return l, nil
 }
 
-// add adds a folder to the listing. If restores use the folder (onChain), objects that end after limit are
-// counted in ListedEpoch.Beyond.
+// add adds an epoch's folder to the listing. If onChain is set, a default restore may use the folder, and its
+// objects that end after limit are counted in ListedEpoch.Beyond.
 func (l *Listing) add(ctx context.Context, s *Source, f *Folder, onChain bool, limit walstream.TXID) error {
 	m := f.Manifest
 	e := ListedEpoch{Epoch: m.Epoch, Node: m.Node, NodeName: f.NodeName, Created: m.Created, Parent: m.Parent,

@@ -17,11 +17,12 @@ type Place struct {
 }
 
 // Patience is a long timeout for [Newest], for callers that would lose data by restoring an older state. It
-// limits the wait for the remaining destinations once one has responded. It is long enough to list hundreds
-// of thousands of objects.
+// limits the wait for the remaining archive destinations once one of them has returned a restore point. It is
+// long enough to list hundreds of thousands of objects.
 const Patience = 10 * time.Minute
 
-// ShortPatience is the timeout for commands that an operator is waiting for.
+// ShortPatience is a short timeout for a slow archive destination when another one is available. It suits
+// callers that cannot wait long, such as interactive commands.
 const ShortPatience = 10 * time.Second
 
 // NoticeAfter is how long a destination may take to respond before the operator is told about the wait.
@@ -32,7 +33,8 @@ var ErrNoResponse = errors.New("the destination does not respond")
 
 // Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
 type Search struct {
-	// Timeout is how long to wait for the other destinations once one has found what is searched for.
+	// Timeout is how long to wait for the remaining archive destinations after the first one has returned a
+	// match, such as a restore point.
 	Timeout time.Duration
 	// OnWait, if set, is called for each destination that has not responded after [NoticeAfter].
 	OnWait func(url string)
@@ -46,9 +48,10 @@ func Newest(ctx context.Context, places []Place, name string, target Target,
 	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
 }
 
-// Newest calls [Find] on each destination and returns the newest restore point according to [Head.Compare].
-// On a tie, the destination listed first wins. rest holds the errors of the destinations that failed or timed
-// out. If no destination has a point, their errors are returned in err instead.
+// Newest calls [Find] on each archive destination and returns the newest restore point according to
+// [Head.Compare]. On a tie, the destination listed first wins. The rest result holds the errors of the
+// destinations that failed or timed out. If no destination has a restore point, their errors are returned in
+// err instead.
 func (s Search) Newest(ctx context.Context, places []Place, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {
@@ -81,9 +84,9 @@ func (s Search) Newest(ctx context.Context, places []Place, name string,
 	return found[0], rest, nil
 }
 
-// Query calls query for all destinations concurrently, and returns the values and errors in the order of
-// places. The search's timeout starts when a query first reports that it has found something. A destination
-// that has not responded when the timeout expires gets the error [ErrNoResponse].
+// Query calls the query callback concurrently for each archive destination in places. It returns the values and
+// errors in the same order as the destinations. Once a callback returns found == true, the others have
+// s.Timeout to finish. Those that do not finish get the error [ErrNoResponse].
 func Query[T any](ctx context.Context, s Search, places []Place,
 	query func(context.Context, Place) (value T, found bool, err error)) (values []T, errs []error) {
 	for _, r := range gather(ctx, s, places, query) {
@@ -100,8 +103,8 @@ type response[T any] struct {
 	err   error
 }
 
-// gather queries all destinations concurrently and returns their responses in the same order. The timeout
-// starts when a query first reports that it has found something.
+// gather queries all archive destinations concurrently and returns their responses in the same order. Once a
+// query returns found == true, gather waits at most s.Timeout for the others.
 func gather[T any](ctx context.Context, s Search, places []Place,
 	query func(context.Context, Place) (value T, found bool, err error)) []response[T] {
 	ctx, cancel := context.WithCancel(ctx)

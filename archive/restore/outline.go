@@ -12,13 +12,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the number of objects in a folder at which PlanNewest stops listing all of them, and lists
-// only those that it is likely to need. A smaller folder takes only one or two requests to list in full.
+// outlineAbove is the number of objects from which an epoch's folder counts as large. When PlanNewest plans
+// again, it lists only the objects of a large folder that it is likely to need. A smaller folder takes only one
+// or two requests to list in full.
 const outlineAbove = 2000
 
-// segmentLevels returns the compaction levels to list in f, highest first. It always includes the levels of
-// the default policy. It includes a higher level if f has segments there, or if the folder's previous
-// outline, the argument was, has that level.
+// segmentLevels returns the compaction levels to list in f, highest first. It always includes the levels of the
+// default policy, 0 to 3. It includes a higher level if f has segments there, or if the second argument, saved
+// from the previous restore plan, has that level.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -36,19 +37,21 @@ type Outline struct {
 	folders []folderOutline // newest first
 }
 
-// folderOutline records which objects of one epoch's folder the next PlanNewest call must list.
+// folderOutline records which objects in one epoch's folder must be listed to compute the next restore plan, so
+// that a full listing can be avoided.
 type folderOutline struct {
 	epoch walstream.Epoch
-	// The largest number of objects seen in the folder by the last full listing or any listing since.
+	// count estimates the number of objects in the epoch's folder. A partial listing can raise the estimate but
+	// never lowers it.
 	count int
 	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	// extra holds segments of the last plan that a listing may miss, because they may start before the TXID in
-	// the from field. They are looked up individually.
+	// extra holds segments that the previous restore plan used, but that may start before the TXID at which the
+	// listing of their level begins. The listing would skip them, so they are looked up individually.
 	extra []layout.Segment
 }
 
-// outline summarizes p for the next call of PlanNewest. The argument before is the outline from which p was
-// planned, or nil.
+// outline records where the objects of p are, so that the next plan can avoid a full listing of the archive.
+// Its argument is the Outline that was used to compute p, or nil if p came from a full listing.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -64,8 +67,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// This segment ends within the range that the snapshot or higher levels already cover. Listing
-				// its level from that early would be slow, so look it up individually.
+				// This segment ends within the transactions that the snapshot or higher compaction levels
+				// cover. A listing that starts early enough to include the segment would be slow, so look it up
+				// individually.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -79,8 +83,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID from which to list a level in order to find the objects that end after txid. It
-// skips the objects that end at or before txid. The result is never less than from.
+// nextStart returns the TXID at which the next listing of a compaction level should start. That is just after
+// the level's last object that ends at or before txid. The from argument is a lower bound for the result.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -90,8 +94,9 @@ func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstr
 	return from
 }
 
-// PlanNewest returns a plan for the newest state and an outline to pass to the next call. The argument
-// before is the previous call's outline, or nil to list all objects. Errors are those of [Source.Plan].
+// PlanNewest returns a plan to restore the newest state. It also returns an [Outline], which records where the
+// plan's objects are. Pass that Outline to the next call so that it lists fewer objects, or pass nil to list
+// all objects. Errors are those of [Source.Plan].
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
 		plan, err := s.planFromOutline(ctx, before)
@@ -109,8 +114,8 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// planFromOutline plans from only the objects that the outline selects. The error wraps [ErrMissing] if
-// those are not sufficient.
+// planFromOutline plans a restore of the newest state, using the given summary of the previous plan to list
+// fewer objects. The error wraps [ErrMissing] or [ErrTooEarly] if the listed objects are not sufficient.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -133,8 +138,9 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// readOutlined lists the objects of a folder that the last plan used or that are newer, as recorded in x.
-// It lists all objects if the folder is small.
+// readOutlined reads an epoch's manifest and lists part of its folder: the snapshots, the segments that the
+// previous restore plan used, and newer segments. x records where those segments are. A small folder is listed
+// in full.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)
@@ -156,7 +162,8 @@ func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, er
 	for _, level := range append([]layout.Level{layout.LevelSnapshot}, segmentLevels(f, x)...) {
 		prefix, after := f.Level(level), ""
 		if from := x.from[level]; from > 0 {
-			// Keys start with their first TXID, so this lists the segments that start at this TXID or later.
+			// A segment's name starts with its first TXID, so this selects the segments that start at the given
+			// TXID or later.
 			after = prefix + from.String()
 		}
 		if err := s.list(ctx, f, prefix, prefix[len(f.Prefix)+1:], after); err != nil {

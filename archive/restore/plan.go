@@ -14,16 +14,17 @@ import (
 type Plan struct {
 	Database string
 	TXID     walstream.TXID // The transaction to which the plan restores.
-	Newest   bool           // TXID is the last archived transaction of the selected timeline
-	// The objects to apply in order: a full copy of the database, then segments. If After is set, there are only
-	// segments.
+	// Newest is true if the plan restores to the last archived transaction of the selected timeline.
+	Newest bool
+	// Steps holds the objects to apply, in order: a full copy of the database, then segments. A plan that
+	// updates an existing replica incrementally has only segments.
 	Steps []Step
 	// For a plan that updates an existing replica, the TXID that the replica is at; 0 for a full restore.
 	After walstream.TXID
 	// Inexact is set if the target is a time and the plan may lack commits made before that time.
 	Inexact *Inexact
 
-	chain Chain // The folders from which the plan was made.
+	chain Chain // The archive folders, one per epoch, from which the plan was made.
 	// If positive, [Write] fails when a download makes no progress for this long. See [Point.Use].
 	stallLimit time.Duration
 }

@@ -22,17 +22,19 @@ type Point struct {
 	Time     time.Time // commit time at Position
 
 	target Target
-	search Search  // the search that found the point
-	others []Place // the destinations other than this point's, to fall back to
-	spare  *Point  // the newest point that the search found in the other destinations; nil if it found none
+	search Search  // the search across archive destinations that found this restore point
+	others []Place // the other archive destinations, to try if reading from Store fails
+	// spare is the runner-up: the newest restore point that was found in a different archive destination. It
+	// may be nil.
+	spare *Point
 }
 
-// Use calls the function read with p. If read fails because an object is damaged, missing or unreadable, Use
-// retries with the newest point among the other destinations that [Newest] searched. It passes the reasons
-// for each fallback to onFallback.
+// Use calls the read callback with p, and falls back to another archive destination if an object is damaged,
+// missing or unreadable. It then calls read again with the newest restore point in the remaining destinations
+// that were passed to [Newest]. It reports the reasons for each fallback to onFallback.
 //
-// Use also abandons a download that stalls, if the search found a restore point in another destination. The
-// stalled destination remains available as a fallback.
+// Use also abandons a stalled download if Newest found a restore point in another destination. If reading from
+// that destination fails too, Use may return to the stalled one.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -58,7 +60,8 @@ func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*
 	}
 }
 
-// newerThan reports whether p ranks above another result of the same search.
+// newerThan reports whether p ranks above the other restore point, according to [Head.Compare]. Both must have
+// been found for the same target.
 func (p *Point) newerThan(other *Point) bool {
 	return p.head(p.target).Compare(other.head(p.target)) > 0
 }
@@ -89,8 +92,8 @@ func Find(ctx context.Context, st store.Store, name string, target Target) (*Poi
 	if err != nil {
 		return nil, fmt.Errorf("inspect %s: %w", last.Key(), err)
 	}
-	// The object was copied without its metadata, which held the database checksum. Compute the checksum by a
-	// restore whose output is discarded.
+	// If the object was copied without its metadata, the database checksum is not recorded. Compute it by
+	// running a restore whose output is discarded.
 	if layout.Lost(o.Meta) {
 		r, err := Write(ctx, st, plan, discardWriter{}, Options{})
 		if err != nil {
@@ -111,9 +114,9 @@ type discardWriter struct{}
 
 func (discardWriter) WriteAt(b []byte, _ int64) (int, error) { return len(b), nil }
 
-// Write restores the database to w. It returns a header that describes the restored state, and the
-// checksums of the pages. mark is stored in byte 18 of the file, SQLite's write version, and can make the
-// file read-only; 0 keeps the archived value.
+// Write restores the database to w. It returns a header that describes the restored state, and the checksums of
+// the pages. The mark argument is stored in byte 18 of the file, SQLite's write version, and can make the file
+// read-only. A mark of 0 keeps the archived value.
 func (p *Point) Write(ctx context.Context, w io.WriterAt, mark byte,
 	progress func(Progress)) (*walstream.Header, *PageSums, error) {
 	sums := &PageSums{}
@@ -147,7 +150,8 @@ func (p *PageSums) Set(no uint32, sum walstream.Checksum) {
 	p.sums[no-1] = sum
 }
 
-// Differ returns the pages whose checksums differ from those in table, in ascending order.
+// Differ returns the pages whose collected checksums differ from those in table, in ascending order. It ignores
+// pages beyond the last collected one.
 func (p *PageSums) Differ(table *pagesum.Table) (pages []uint32) {
 	for i, sum := range p.sums {
 		if no := uint32(i + 1); sum != table.Get(no) {

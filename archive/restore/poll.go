@@ -10,16 +10,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The next segment is assumed to have at most twice as many transactions as the longest of the last
-// recentSegments, plus spareGuesses.
+// These constants determine how many file names a poll tries when it guesses the next segment's name instead of
+// listing a directory. There is one name for each possible number of transactions in the segment. The poll
+// finds the most transactions in any of the last recentSegments segments, doubles that number, and adds
+// spareGuesses.
 const (
 	recentSegments = 16
 	spareGuesses   = 32
 )
 
-// Poll is like [Trail.Head], but its cost does not grow with a busy archive on an SFTP server. In exchange, the
-// head is only known to include everything that was archived by the time complete. That is the start of the call
-// on other stores, and whenever the head has not changed for ten seconds.
+// Poll returns the archive's newest state, like [Trail.Head], but is cheaper for a busy archive on an SFTP
+// server. There it may guess the names of new segments instead of listing the directory, so it can miss a
+// recent segment.
+//
+// The returned head includes everything that was archived before the returned time. That time is the start of
+// the call if the store is not SFTP, or if the head has not changed for ten seconds.
 func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err error) {
 	began, before := time.Now(), t.tip
 	var last walstream.TXID
@@ -33,14 +38,16 @@ func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err er
 	return head, t.probe.Finish(began, t.tip.last.Max != last, t.tip != before), nil
 }
 
-// probeRequest describes the likely successors of the tip's raw segments, of which there must be at least one.
+// probeRequest returns a request that lets a store find new uncompacted segments by guessing their names
+// instead of listing a directory. t must have at least one uncompacted segment cached.
 func (t *tip) probeRequest() probe.Request {
 	folder, known := t.folder.Folder, t.folder.Objects
 	var longest walstream.TXID
 	for _, o := range known[max(0, len(known)-recentSegments):] {
 		longest = max(longest, o.Max-o.Min+1)
 	}
-	guesses := 2*min(longest, 1<<24) + spareGuesses // The limit prevents an overflow.
+	// Cap the segment length at 1<<24 transactions, so that the number of guesses cannot overflow an int.
+	guesses := 2*min(longest, 1<<24) + spareGuesses
 	return probe.Request{
 		Prefix: folder.Level(layout.LevelRaw), Last: folder.Key(known[len(known)-1].Segment), Guesses: int(guesses),
 		Next: func(key string) (keys []string) {

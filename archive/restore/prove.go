@@ -11,9 +11,9 @@ const proveSmall = 64 << 10
 // Prove is a quick check that the newest state is restorable. It plans a restore and checks that each planned
 // object exists and has the listed size, a valid header and trailer, and the same page size as the others.
 //
-// The arguments before and seen are the outline and the map that the previous call returned, or nil. With the
-// outline, Prove lists fewer objects; see [Source.PlanNewest]. The map holds the sizes, by key, of the
-// objects that passed. They are not opened again unless their size has changed.
+// To save requests, pass in the [Outline] and the map that the previous call returned; both may be nil. The
+// Outline lets Prove list fewer objects; see [Source.PlanNewest]. The map holds the sizes, by key, of the
+// objects that passed the check. They are not opened again unless their size has changed.
 //
 // Errors are those of [Source.Plan], or wrap [ErrDamaged], [ErrMissing] or [ErrReadFailed].
 func (s *Source) Prove(ctx context.Context, before *Outline,

@@ -14,22 +14,23 @@ import (
 // sidecarSuffixes are the suffixes of the files that SQLite creates next to a database.
 var sidecarSuffixes = [...]string{"-wal", "-shm", "-journal"}
 
-// The byte range of SQLite's pending, reserved and shared locks on the database file. Every connection that
-// has a WAL-mode database open locks part of it. Source: SQLite's os.h.
+// The byte range of SQLite's pending, reserved and shared locks on the database file. A connection to a
+// WAL-mode database locks part of this range from its first read until it closes. Source: SQLite's os.h.
 const (
 	mainLockOffset = 0x40000000
 	mainLockLength = 512
 )
 
-// existingFiles represents the files at the target path. The database and its -shm file stay locked until
-// close, so that SQLite cannot start using them.
+// existingFiles represents the files that already exist at a restore's output path. The database and its -shm
+// file stay locked until the close method is called, so that SQLite cannot start using them.
 type existingFiles struct {
 	main, shm *os.File // nil if the file does not exist
-	sidecars  []string // suffixes of the sidecar files that exist
+	sidecars  []string // which of "-wal", "-shm" and "-journal" exist next to the database
 }
 
-// lockExisting inspects and locks the files at path. Without force there must be none. With force they must
-// be regular files that are not in use.
+// lockExisting locks the database at path and its -shm file, if they exist. If force is false, an existing
+// database or -wal, -shm or -journal file is an error. If force is true, they must be regular files, and the
+// database must not be in use.
 func lockExisting(path string, force bool) (_ *existingFiles, err error) {
 	s := &existingFiles{}
 	defer func() {
@@ -79,8 +80,8 @@ func lock(path string, off, n int64) (*os.File, error) {
 	return f, nil
 }
 
-// copyOwnership gives f the owner, group and mode of the old database, or [durable.DatabaseMode] if there
-// is none.
+// copyOwnership gives f the mode of the old database and, where permitted, its owner and group. If there is no
+// old database, f gets the mode [durable.DatabaseMode].
 func (s *existingFiles) copyOwnership(f *os.File) error {
 	if s.main == nil {
 		return f.Chmod(durable.DatabaseMode())

@@ -47,7 +47,8 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 	return names, nil
 }
 
-// IsReplica reports whether st is a Litestream v0.5 replica of one database.
+// IsReplica reports whether st looks like a Litestream v0.5 replica of one database. It checks only for a
+// top-level directory named like Litestream's, such as "0000/" or "ltx/".
 func IsReplica(ctx context.Context, st store.Store) (bool, error) {
 	levels, err := replicaLevels(ctx, st)
 	return len(levels) > 0, err
@@ -139,8 +140,8 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list adds to f the objects whose keys start with prefix and sort after the given key. The argument within
-// is the part of prefix that follows the folder's own prefix, such as "0000/".
+// list records in f the stored objects whose keys start with prefix and sort after the given key. The "within"
+// parameter is prefix relative to the folder, such as "0000/".
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {
@@ -168,8 +169,8 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain reads the folder of the given epoch, or of the newest epoch that has objects if epoch is 0. It
-// returns the folder as a Chain of one element. For a Litestream replica it ignores epoch.
+// chain reads the folder of the given epoch, or the newest folder that is not empty if epoch is 0. It returns
+// the folder as a Chain of one element. For a Litestream replica it ignores epoch.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)
@@ -199,7 +200,8 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
 }
 
-// extend reads the parent of the chain's oldest folder and returns the chain with that parent appended.
+// extend reads the folder of the epoch that the oldest epoch in c continues, and returns c with that folder
+// appended.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	f, err := s.Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {

@@ -19,18 +19,21 @@ type Range struct {
 	First, Last walstream.TXID
 }
 
-// survey is the listing of all folders of a database.
+// survey is the listing of all of a database's folders in the archive, one per epoch.
 type survey struct {
-	chain  Chain
-	others []*Folder // Folders that are neither the newest nor one of its readable ancestors.
-	// The error from reading an ancestor of the newest folder. It is nil if all ancestors were read. It is
-	// also nil if retention deleted an ancestor that the newest state does not need.
+	chain Chain
+	// others holds the readable epoch folders that are not in chain, such as those of abandoned timelines.
+	others []*Folder
+	// lost is the error from reading an earlier epoch on the newest epoch's timeline. It is nil if all those
+	// epochs were read. It is also nil if the unreadable epoch is entirely gone and the newest state does not
+	// need it.
 	lost error
 	errs []error // Errors from reading the folders that are not in chain, such as those of abandoned timelines.
 }
 
-// survey lists all folders: first the newest one and its ancestors, then the others. An ancestor that is
-// entirely gone is assumed to have expired, unless restoring the newest state needs it.
+// survey lists the folder of every archived epoch: first those on the newest epoch's timeline, then the others.
+// If an earlier epoch on that timeline is entirely gone, survey assumes that retention deleted it. But if
+// restoring the newest state needs that epoch, survey records the error in the result's lost field.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -65,7 +68,8 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	return all, nil
 }
 
-// followParents extends the chain until a folder has no parent or its parent is unusable.
+// followParents appends the earlier epochs of the newest epoch's timeline to all.chain, newest first. It stops
+// at the start of the timeline, or at an epoch whose manifest is missing, damaged or cannot be decrypted.
 func (s *Source) followParents(ctx context.Context, all *survey) error {
 	for all.chain.last().Manifest.Parent != 0 {
 		longer, err := s.extend(ctx, all.chain)
@@ -88,8 +92,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// has reports whether the epoch is the newest one or one of its ancestors that the survey has reached. That
-// includes the ancestor whose read error is in v.lost.
+// has reports whether v already accounts for the epoch as part of the newest timeline. Either the epoch's
+// folder was read, or the error from reading it was recorded.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -142,9 +146,9 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the missing segments in the plan's folders: the gaps between two segments of the same
-// compaction level. It includes a gap even if another level covers its transactions. The result is valid only
-// if the plan was made from a listing of all objects.
+// Holes returns the missing segments in the epochs that the plan was made from: the gaps between two segments
+// of the same compaction level. A gap counts even if segments of another level cover its transactions, but not
+// if it ends at a snapshot. The result is valid only if the plan was made from a listing of all objects.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)

@@ -14,16 +14,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Target specifies the point to which a database is restored. The zero value means the end of the archive.
-// At most one of TXID and Time may be set.
+// Target specifies the point to which a database is restored. The zero value means the end of the archive. At
+// most one of TXID and Time may be set.
 //
-// A transaction after the last archived one, or a time in the future, yields an error wrapping
-// [ErrTooLate]. A past time after the last commit is valid, because an idle database was still in that
-// state. [Plan.Newest] identifies this case.
+// A target after the last archived transaction yields an error wrapping [ErrTooLate] if it is a TXID or a
+// future time. A past time after the last commit is valid, because an idle database was still in that state.
+// [Plan.Newest] is then true.
 //
-// If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points.
-// This happens for a transaction inside a segment, or after an outage that outlasted the primary's log.
-// A time inside a segment is not an error: it selects the previous restore point and sets [Plan.Inexact].
+// If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points. For
+// example, a TXID inside a segment cannot be restored, because a segment merges its transactions and is applied
+// as a whole. A long archive outage can also leave a gap, if the primary discards commits before it can upload
+// them. A time inside a segment is normally not an error: it selects the previous restore point and sets
+// [Plan.Inexact].
+//
+// Setting the Before field suppresses both errors.
 type Target struct {
 	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.
@@ -49,8 +53,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// Continue in the parent folder. If it is missing and the newer folders have their own snapshot, assume
-		// that retention deleted it, and report t as too early.
+		// No restore point is old enough yet, so continue with the preceding epoch. If that epoch is missing
+		// and the later epochs have their own snapshot, assume that retention deleted it. The target time is
+		// then too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -62,8 +67,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 	}
 }
 
-// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is a TXID after the archive's end,
-// or a future time after its last commit. The chain must include all folders needed to plan the target.
+// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target lies after the last archived
+// transaction. A target time is rejected only if it is also in the future. The chain argument must include all
+// epochs that a restore to the target needs.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {

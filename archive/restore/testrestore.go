@@ -9,10 +9,10 @@ import (
 // missing.
 const testTries = 3
 
-// Test runs a test restore of the newest state. It reads every object that a restore would read, decodes
-// every page and verifies the checksums, but discards the output. It needs as much memory as [Write] and no
-// disk space. If an object is deleted during the test, Test plans again, since retention may have removed
-// it. Errors are those of [Source.Plan] and [Write].
+// Test runs a test restore of the newest state. It reads every object that a restore would read, decodes every
+// page and verifies the checksums, but discards the output. It needs as much memory as [Write] and no disk
+// space. If a planned object is missing, retention may have just deleted it, so Test starts over, up to three
+// attempts in all. Errors are those of [Source.Plan] and [Write].
 func (s *Source) Test(ctx context.Context, o Options) (Result, error) {
 	for try := 1; ; try++ {
 		plan, err := s.Plan(ctx, Target{})

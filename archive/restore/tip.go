@@ -14,25 +14,35 @@ import (
 )
 
 // maxUnobserved is the longest pause between two polls after which the cached end of the archive is still
-// trusted. It applies only if the cache holds no uncompacted segment from which to continue listing. During a
-// longer pause, new segments may have been written, compacted and deleted unnoticed.
+// trusted. During a longer pause, new segments may have been written, compacted and deleted unnoticed. The
+// limit does not apply if an uncompacted segment is cached, because the poll then checks that this segment
+// still exists.
 const maxUnobserved = 2 * time.Minute
 
-// tip caches the end of a database's archive, so that the cost of a poll does not depend on the archive's size.
+// tip caches the end of a database's archive, so that a poll normally lists only the newest objects instead of
+// the whole archive.
 type tip struct {
-	folder   Folder    // the newest epoch's folder; its Objects are only the last maxRawSteps uncompacted segments
-	snapshot Object    // the newest object in that folder that holds the entire database; zero if there is none
-	last     Step      // the object with which the history ends, which may be in an older folder
-	head     Head      // the database's state at the end of the object in last
-	polled   time.Time // time of the last poll, without a monotonic reading, so that time spent in system suspend counts too
+	// folder is the newest epoch's folder. To keep the cache small, its Objects hold only the newest
+	// uncompacted segments, at most maxRawSteps of them.
+	folder Folder
+	// snapshot is the newest epoch's latest object that holds the entire database. It is zero if that epoch has
+	// none.
+	snapshot Object
+	// last is the segment or snapshot that holds the newest archived transaction. It may belong to an earlier
+	// epoch than the newest one.
+	last   Step
+	head   Head      // the database's state after the newest archived transaction
+	polled time.Time // time of the last poll, without a monotonic reading, so that time spent in system suspend counts too
 }
 
-// Head returns the destination's newest state. Every call confirms that the object with that state exists, so
-// an archive that has vanished is an error and never looks idle. An idle archive costs two small list requests
-// and one request for that object. The error wraps [ErrNoDatabase] or [ErrMissing] if nothing is archived.
+// Head returns the newest state of the database in the archive destination. Every call checks that the last
+// segment or snapshot still exists, so a vanished archive is not mistaken for an idle one. Polling an idle
+// archive normally takes two small list requests and one request for that object. The error wraps
+// [ErrNoDatabase] or [ErrMissing] if nothing is archived.
 func (t *Trail) Head(ctx context.Context) (Head, error) { return t.head(ctx, false) }
 
-// head implements Head and, if mayProbe is set, [Trail.Poll].
+// head updates the cached end of the archive and returns the database's newest archived state. If mayProbe is
+// set, the store may guess the names of new segments instead of listing them; see [Trail.Poll].
 func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
 	valid, err := t.refreshTip(ctx, mayProbe)
 	if err == nil && !valid {
@@ -45,8 +55,8 @@ func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
 	return t.tip.head, nil
 }
 
-// loadTip finds the end of the archive by listing the newest folder. If that folder has no segment or
-// snapshot yet, it lists the ancestors too.
+// loadTip finds the end of the archive by listing the newest epoch's folder. If that folder has no segment or
+// snapshot yet, loadTip continues with the preceding epochs until it finds one.
 func (s *Source) loadTip(ctx context.Context) (*tip, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -96,8 +106,9 @@ func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead reads the database's state at the end of the object last. For a Litestream replica, the result has
-// that object's fingerprint, followed by the snapshot fingerprint already cached in t.
+// readHead reads the database's state at the end of the given segment or snapshot. For a Litestream replica,
+// the result has fingerprints (the size and trailer of an object) instead of a checksum. The first describes
+// the given object. The second describes the newest snapshot, and is copied from t if t has it.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
@@ -123,8 +134,9 @@ func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) 
 	return h, nil
 }
 
-// refreshTip adds the raw segments that were archived since the last poll to t.tip. It returns false if the
-// tip must be loaded again because anything else has changed, or because an object that it knows is gone.
+// refreshTip updates the cached end of the archive, t.tip, with the uncompacted segments that were archived
+// since the last poll. It returns false if the cache must be loaded from scratch instead. That happens, for
+// example, if there is a new epoch, or if the last cached object was deleted or replaced.
 func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err error) {
 	tip := t.tip
 	if tip == nil || len(tip.folder.Objects) == 0 && time.Since(tip.polled) > maxUnobserved {
@@ -134,7 +146,9 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	listed.Objects, listed.Strays = nil, nil
 	prefix, known := listed.Level(layout.LevelRaw), tip.folder.Objects
 	if len(known) > 0 {
-		after = prefix + known[len(known)-1].Min.String() // includes that segment
+		// Start just before the key of the newest cached segment, so that the listing shows whether that
+		// segment still exists.
+		after = prefix + known[len(known)-1].Min.String()
 		if mayProbe {
 			ctx = t.probe.Allow(ctx, tip.probeRequest())
 		}
@@ -164,7 +178,8 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	if err != nil {
 		return false, err
 	}
-	// The same key with other content means that the archive was replaced.
+	// If the archive's last object has the same key as in the previous poll but other content, the archive was
+	// replaced.
 	if last == tip.last && (head.Position != tip.head.Position || !slices.Equal(head.Fingerprints, tip.head.Fingerprints)) {
 		return false, nil
 	}
@@ -172,11 +187,11 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than the cached one in t, or a snapshot
-// beyond the TXID end. It records other new snapshots in t. For a Litestream replica, any new snapshot makes
-// the result true, because the caller must fingerprint it.
+// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than the one cached in t, or a snapshot
+// later than the given TXID. It records other new snapshots in t. For a Litestream replica, any new snapshot
+// makes the result true, because the caller must read its trailer to identify the replica's history.
 //
-// One listing suffices, because snapshots and newer epochs sort after all segments of the newest folder.
+// One listing suffices, because snapshots and newer epochs sort after all segments of the newest epoch.
 func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstream.TXID) (bool, error) {
 	prefix, snapshots := s.database+"/", t.folder.Level(layout.LevelSnapshot)
 	if t.folder.Litestream() {

@@ -29,28 +29,30 @@ var (
 // behind, the Trail lists the archive again and can use compacted segments.
 const maxRawSteps = 100
 
-// Trail polls one destination for its newest state, and plans how to bring a live replica there. It is not
-// safe for concurrent use.
+// Trail polls one archive destination for the newest state of a database, and plans how to update a replica to
+// that state. It is not safe for concurrent use.
 type Trail struct {
 	source *Source
 	tip    *tip // the cached end of the archive; nil if the next poll must load it
 	avoid  avoided
-	probe  probe.Tail // used only by Poll
+	probe  probe.Tail // state for guessing the names of new segments; see [Trail.Poll]
 }
 
-// avoided holds the keys of the objects that a Trail must not use for now. If an incremental plan fails on a
-// damaged object, all objects of that plan are avoided until another plan succeeds or fails in the same way.
+// avoided holds the keys of archive objects to leave out of future restore plans. When an incremental update of
+// a replica finds damaged data, the keys of all objects in that update replace the set. A successful download
+// clears the set.
 type avoided struct {
 	keys map[string]bool
 	why  error
 }
 
-// NewTrail returns a Trail for the database s.
+// NewTrail returns a Trail for the database that s reads.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next calls [Trail.Head] and then [Trail.Plan]. For an lsnode archive, the error wraps [ErrBehind] if the
-// destination has only an older state than the given position. Next cannot detect that the archive belongs to
-// another cluster. If that is possible, the caller must call Head and compare the clusters itself.
+// Next polls the archive with [Trail.Head] and then plans a replica's update with [Trail.Plan]. The error wraps
+// [ErrBehind] if the archive's newest state is older than the given position. This check is skipped for a
+// Litestream backup. Next cannot detect that the archive belongs to another cluster. If that is possible, the
+// caller must call Head and compare the clusters itself.
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -67,8 +69,8 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 // there is no replica. Plan does not check that the state is newer than the replica.
 //
 // The plan is normally incremental: it has only the segments after the position. If that is impossible, the
-// plan restores the entire database and the result why holds the reason. If a full restore is chosen only
-// because it is the smaller download, why is nil. Errors are those of [Source.Plan].
+// plan restores the entire database, and the second result holds the reason. That result is nil if a full
+// restore is chosen only because it is the smaller download. Errors are those of [Source.Plan].
 func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	if tip := t.tip; tip != nil && !at.IsZero() {
 		if tip.head.Is(at) {
@@ -102,11 +104,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the segments that bring a replica from the given position to the end of the chain. If the
-// replica needs a full restore instead, next returns the reason.
+// next returns the segments that bring a replica from the given position to the newest archived state in c. If
+// the replica needs a full restore instead, next returns the reason.
 //
-// The caller must already know that the replica is not at the chain's newest state. A chain that ends at or
-// before the replica's TXID therefore means that the histories have diverged.
+// The caller must already know that the replica is not at that state. So if c ends at or before the replica's
+// TXID, the replica must have commits that c lacks, and next reports a diverged history.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -137,7 +139,8 @@ func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step)
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// planFromChain is the slow path of Plan. It lists as many folders as the plan requires.
+// planFromChain is the slow path of [Trail.Plan]. Instead of using the cached segments, it lists the folders of
+// as many epochs as the plan requires.
 func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
@@ -148,7 +151,7 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	for !at.IsZero() && chain.last().Manifest.Branch > at.TXID {
 		longer, err := t.source.extend(ctx, chain)
-		if errors.Is(err, ErrMissing) { // The parent folder is gone, probably deleted by retention. Plan without it.
+		if errors.Is(err, ErrMissing) { // The preceding epoch's folder is gone, probably deleted by retention. Plan without it.
 			break
 		}
 		if err != nil {
@@ -158,7 +161,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		// There are newer segments, but all are excluded after a damaged download. Report that damage.
+		// The archive has newer segments, but planning skips them all because an earlier download of them found
+		// damaged data. Report that damage instead of a diverged history.
 		return nil, nil, t.avoid.why
 	}
 	if why == nil {
@@ -186,7 +190,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	return plan, why, nil
 }
 
-// without returns c without the avoided objects. It does not modify c.
+// without returns c without the objects recorded in a, which were part of a download that found damaged data.
+// It does not modify c.
 func (a avoided) without(c Chain) Chain {
 	if a.why == nil {
 		return c

@@ -18,13 +18,14 @@ import (
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	// For each chunk, the set of pages to write, identified by their index within the chunk. The other pages
-	// are skipped because a newer object has them or the database has shrunk.
+	// owned holds the set of pages to write for each chunk (a range of the object's pages), by index within the
+	// chunk. The other pages are skipped because a newer object has them or the database has shrunk.
 	owned []bitmap
 	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it
 	left  atomic.Int64   // number of unprocessed chunks
-	done  func()         // lets the prefetcher open another object in place of this one
+	// done is called once the object is fully processed, so that the prefetcher may open another object.
+	done func()
 }
 
 // task asks a worker to download and decode one chunk, a range of an object's pages.
@@ -95,8 +96,9 @@ func (w *worker) do(ctx context.Context, t task) error {
 	return nil
 }
 
-// processPage decompresses a page. If owned is true, this is the page's newest image, and it is buffered
-// for writing.
+// processPage decompresses a page. If owned is true, this version of the page belongs in the restored database,
+// so processPage adds it to the worker's write buffer and to the database checksum. Otherwise the page is
+// decoded only to verify the object.
 func (w *worker) processPage(step Step, no uint32, owned bool) error {
 	dst := w.page
 	if owned {
@@ -151,8 +153,8 @@ func newRun(w io.WriterAt, h ltxfile.Header) run {
 	return run{w: w, pageSize: int(h.PageSize), buf: make([]byte, 0, size)}
 }
 
-// reserve returns the buffer space for page no. It flushes first if the buffer is full or the page does not
-// follow the buffered ones.
+// reserve returns the buffer space for the page with the given number. It flushes first if the buffer is full
+// or the page does not directly follow the buffered ones.
 func (r *run) reserve(no uint32) ([]byte, error) {
 	n := len(r.buf)
 	if n == cap(r.buf) || n > 0 && no != r.first+uint32(n/r.pageSize) {
@@ -174,7 +176,8 @@ func (r *run) flush() error {
 	}
 	offset := int64(r.first-1) * int64(r.pageSize)
 	var err error
-	// Start writing large runs to disk now, while downloads continue, so that less is left for the final sync.
+	// For a large batch of consecutive pages, start writeback to disk now, while downloads continue. That
+	// leaves less for the final fsync.
 	if file, is := r.w.(*os.File); is && len(r.buf) >= runSize/8 {
 		err = durable.WriteThrough(file, r.buf, offset)
 	} else {

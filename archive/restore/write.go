@@ -25,8 +25,9 @@ type Options struct {
 	// Mark is the value for byte 18 of page 1, SQLite's write version, which can make the file read-only. By
 	// default the archived value is kept, which is [sqlitefile.MarkWAL] in lsnode's archives.
 	Mark byte
-	// Sums, if not nil, receives the checksum of every page written. Mark does not affect the checksum of page
-	// 1. Sums is called concurrently and in no particular order. [pagesum.Table.Set] is suitable.
+	// Sums, if not nil, receives the checksum of every page written. The checksum of page 1 is computed before
+	// the Mark option changes that page's header. Sums is called concurrently and in no particular order.
+	// [pagesum.Table.Set] is suitable.
 	Sums func(no uint32, sum walstream.Checksum)
 	// Progress, if not nil, receives progress updates, from one goroutine at a time.
 	Progress func(Progress)
@@ -63,11 +64,13 @@ type Result struct {
 	Bytes    int64 // total size of the objects read
 }
 
-// Write executes a plan. It writes each page of the database once, at its offset in w, except for SQLite's
-// unused lock-byte page. For an incremental plan it writes only the changed pages. It then cannot compute
-// the database checksum, so the result has the one recorded in the archive, if any. The contents of w must
-// not be trusted unless Write returns nil. Errors wrap [ErrMissing] or [ErrDamaged] and name the object, or
-// come from the store or from w.
+// Write executes a restore plan. It writes each page of the database once, at its offset in w, except for
+// SQLite's unused lock-byte page. The contents of w must not be trusted unless Write returns nil.
+//
+// For an incremental plan, Write writes only the changed pages. Those are not enough to compute the database
+// checksum, so the result carries the checksum that the archive records, if any.
+//
+// Errors wrap [ErrMissing], [ErrDamaged] or [ErrReadFailed] and name the object, or come from ctx or w.
 func Write(ctx context.Context, st store.Store, p *Plan, w io.WriterAt, o Options) (Result, error) {
 	if p.stallLimit > 0 {
 		st = stallGuard{st, p.stallLimit}
@@ -151,9 +154,9 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	return e.complete()
 }
 
-// checkOrder checks that o fits the next newer object of the plan: they must have the same page size and,
-// if adjacent, matching database checksums. If newer is nil, it records o as the newest object and checks
-// that the database has pages.
+// checkOrder checks that o is consistent with the object that follows it in the plan, given as the second
+// argument. They must have the same page size and, if adjacent, matching database checksums. If no object
+// follows, checkOrder records o as the newest object and checks that the database has pages.
 func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
@@ -169,9 +172,9 @@ func (e *execution) checkOrder(o, newer *opened) error {
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
 }
 
-// adjacent checks that the database checksum at the end of object a equals the one at the start of object
-// b. The arguments before and after are the metadata of a and b. It returns nil if b does not start right
-// after a, or if either has no recorded checksums.
+// adjacent checks that the database checksum at the end of object a equals the one at the start of object b.
+// Each object is passed together with its metadata. The check is skipped if b does not start right after a, or
+// if either has no recorded checksums.
 func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) error {
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
@@ -180,9 +183,9 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 		after.Pre)
 }
 
-// claimObject reads an object's index and selects for writing the pages that no newer object has. Workers
-// normally verify an object after its last chunk. An object without pages has no chunks, so claimObject
-// verifies it itself.
+// claimObject reads an object's page index and decides which of its pages to write: those that no newer object
+// contains and that lie within the final database size. The goroutines that decode the pages normally verify
+// the object afterward. An object without pages never reaches them, so claimObject verifies it directly.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit
@@ -248,8 +251,8 @@ func (e *execution) addProgress(bytes int64, objects int) {
 	}
 }
 
-// result builds the Result. For a full restore it first compares the database checksum with the recorded
-// one.
+// result builds the Result. For a full restore it first compares the computed database checksum with the one
+// that the archive records, if any.
 func (e *execution) result() (Result, error) {
 	o := e.newest
 	position := o.position()
