@@ -61,8 +61,8 @@ func TestStoreTells(t *testing.T) {
 	})
 }
 
-// TestNothingGoesInDoubt checks that no expired objects are deleted while Config.Agree reports a clock
-// error, and that deletions resume afterwards.
+// TestNothingGoesInDoubt checks that the archiver deletes no expired objects while a clock may be wrong, and
+// that it resumes deleting once the clocks agree again.
 func TestNothingGoesInDoubt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -72,7 +72,7 @@ func TestNothingGoesInDoubt(t *testing.T) {
 		for range 2 {
 			w.run(10*time.Minute, 5*time.Second)
 			w.setClockErr(errTest)
-			time.Sleep(time.Second) // let running jobs finish
+			time.Sleep(time.Second) // let the archiver's running jobs finish
 			deleted := w.eventCount(KindDelete)
 			if deleted == 0 {
 				w.t.Fatal("nothing was deleted before")
@@ -93,9 +93,9 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead starts a planner from a progress report whose timestamps are in the future.
-// Snapshots, restorability checks and test restores must not be postponed until then. A pending deletion
-// with a future timestamp must be discarded and not executed.
+// TestToldByAClockAhead checks that the archiver's job planner does not trust future timestamps in the saved
+// archive progress. Snapshots, restorability checks and test restores must not be postponed until that future
+// time. A pending deletion with a future timestamp must be discarded instead of executed.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

@@ -13,7 +13,7 @@ import (
 // TestGoesOnWithACopy checks that archiving continues after the archive was copied to another store by a
 // tool that drops object metadata.
 func TestGoesOnWithACopy(t *testing.T) {
-	// If forgotten is true, the archive progress in the Raft state is lost too.
+	// If forgotten is true, the test also erases the archive progress that is recorded in the Raft state.
 	for _, forgotten := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.newTerm(testPolicy())
@@ -45,8 +45,10 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// The new primary archives the transactions after the last progress report again, with different
-				// segment boundaries. So expect a restore point near the old end, not exactly at it.
+				// The copied segments have no metadata, so the new primary trusts the archive only up to the
+				// last progress report. It uploads the later transactions again, split into different segments.
+				// A restore can stop only at the end of a segment, so expect a transaction near the old
+				// primary's last one.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

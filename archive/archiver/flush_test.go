@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestFlush checks that Flush does not wait for the segment interval, ends a segment at the end of the log,
-// returns the error of a failed upload, and honors its context if the store hangs.
+// TestFlush checks that Flush archives the last logged transaction immediately, so that a restore can stop
+// exactly there. Flush must also return the error of a failed upload, and honor its context if the store hangs.
 func TestFlush(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// TestEncryptedManifestLost checks that an encrypted folder becomes restorable again, including to earlier
-// times, soon after its manifest is deleted or corrupted.
+// TestEncryptedManifestLost checks that an encrypted archive becomes restorable again soon after its manifest
+// (epoch.json) is deleted or corrupted. Restoring to an earlier time must work as well.
 func TestEncryptedManifestLost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

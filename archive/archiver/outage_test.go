@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestAsFineAfterAnOutage checks that commits made while the store is unreachable can later be restored by
-// time as precisely as any others: to within two seconds, or within a minute once only merged segments
-// remain.
+// TestAsFineAfterAnOutage checks that an outage of the store does not make point-in-time recovery less precise.
+// A restore to a time during the outage must be accurate to two seconds. Once only merged segments remain, it
+// must be accurate to one minute.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

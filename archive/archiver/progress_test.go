@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/layout"
 )
 
-// TestReport checks that reports round-trip, with or without a version field, and that a later version is
-// rejected.
+// TestReport checks that an encoded archive progress report can be parsed again, with or without its version
+// field. A report with a later format version must be rejected.
 func TestReport(t *testing.T) {
 	want := Report{Epoch: 3, TXID: 9, Deletes: []Range{{Epoch: 1, Folder: true}}}
 	b, err := want.Encode()

@@ -13,7 +13,8 @@ import (
 // object is deleted, emptied or overwritten.
 func TestHeals(t *testing.T) { heals(t, nil) }
 
-// TestHealsEncrypted is TestHeals for an encrypted archive.
+// TestHealsEncrypted checks that an encrypted archive of an active database is restorable again about a minute
+// after a random object is deleted, emptied or overwritten.
 func TestHealsEncrypted(t *testing.T) { heals(t, newKey(t).keys(t)) }
 
 func heals(t *testing.T, keys *sealed.Keys) {
@@ -48,8 +49,8 @@ func heals(t *testing.T, keys *sealed.Keys) {
 	})
 }
 
-// TestHealsAtRest empties every archived object of an idle database. The archive must be restorable again
-// within about a day.
+// TestHealsAtRest checks that the archiver repairs the archive of an idle database. After every object is
+// emptied, the archive must be restorable again within about a day.
 func TestHealsAtRest(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -65,7 +66,8 @@ func TestHealsAtRest(t *testing.T) {
 	})
 }
 
-// TestFewRequests checks that the frequent restorability checks do not read each segment.
+// TestFewRequests checks that the archiver does not read every new segment when it periodically verifies that
+// the archive is restorable.
 func TestFewRequests(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p := testPolicy()

@@ -41,9 +41,10 @@ func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 	return keys
 }
 
-// TestOtherRecipients starts with an unencrypted archive and rotates through three keys. About a minute after
-// each change, the newest key alone must restore the database, even if it is idle. At the end, the first key
-// must fail to restore the newest state, and all keys together must restore the old states.
+// TestOtherRecipients checks the rotation of encryption keys. It starts with an unencrypted archive and
+// switches to three keys in turn. About a minute after each switch, the newest key alone must restore the
+// database, even an idle one. At the end, the first key must fail to restore the newest state, and all keys
+// together must restore the old states.
 func TestOtherRecipients(t *testing.T) {
 	first, second, third := newKey(t), newKey(t), newKey(t)
 	for _, atRest := range []bool{false, true} {
@@ -52,7 +53,7 @@ func TestOtherRecipients(t *testing.T) {
 			var ends []walstream.TXID
 			for i, keys := range []*sealed.Keys{
 				nil, first.keys(t), second.keys(t, first),
-				third.keys(t), // the last term has only the third key and cannot decrypt older objects
+				third.keys(t), // without the older keys, so the archiver cannot decrypt the existing encrypted objects
 			} {
 				w.sealKeys = keys
 				w.newTerm(testPolicy())

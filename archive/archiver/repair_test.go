@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// commitUnmerged waits until just after a compaction, commits for the duration d, and returns the keys of the
-// new level-0 segments, which are not merged yet.
+// commitUnmerged waits until a new compaction interval has just started, and then commits transactions for the
+// duration d. It returns the keys of the new level-0 segments, which are not merged yet.
 func (w *world) commitUnmerged(d time.Duration) []string {
 	interval := testPolicy().Compaction[0]
 	time.Sleep(time.Until(time.Now().Truncate(interval).Add(interval + 2*time.Second)))
@@ -47,8 +47,9 @@ func (w *world) problems() (all []string) {
 	return all
 }
 
-// TestLostIsWrittenAgain checks that missing or damaged segments and manifests are rebuilt without a
-// snapshot while the log has their data. This includes repeated loss and loss just before a failover.
+// TestLostIsWrittenAgain checks that the archiver repairs missing or damaged objects without taking a snapshot.
+// It must rebuild segments from the transaction log, and the manifest from memory. The cases include losing the
+// same objects twice, and losing segments just before a failover.
 func TestLostIsWrittenAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -63,11 +64,12 @@ func TestLostIsWrittenAgain(t *testing.T) {
 					name  string
 					bad   []byte // content that overwrites the objects; nil deletes them
 					again bool   // delete the objects a second time, after they were repaired and merged
-					dies  bool   // start a new term before the primary notices the loss
+					dies  bool   // simulate a failover before the archiver notices that the objects are damaged
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
-					// Damage the manifest only if the term continues, because a later primary cannot rebuild it.
+					// Damage the manifest as well, except in the failover case. A new primary cannot rebuild
+					// the manifest of an earlier epoch.
 					if !damage.dies {
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
 					}
@@ -109,8 +111,8 @@ func TestLostIsWrittenAgain(t *testing.T) {
 	}
 }
 
-// TestLostForGood checks that a snapshot is made if the log no longer has a lost segment's transactions,
-// and that the segments on either side are still merged.
+// TestLostForGood checks that the archiver takes a snapshot if a segment is lost and the log no longer has the
+// transactions to rebuild it. The segments before and after the lost one must still be merged.
 func TestLostForGood(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

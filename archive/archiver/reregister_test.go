@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestTakenInAgain checks that archiving resumes each time a database is unregistered and registered again
-// within a term, even if nothing was written yet or the manifest is missing.
+// TestTakenInAgain checks that archiving resumes each time a database is unregistered and registered again on
+// the same primary. This must work even if the epoch's folder is still empty or its manifest is missing.
 func TestTakenInAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -25,7 +25,7 @@ func TestTakenInAgain(t *testing.T) {
 			w.run(time.Duration(w.rnd.IntN(3000))*time.Millisecond, 100*time.Millisecond)
 			w.archiver.Forget(testDB)
 			w.mu.Lock()
-			w.report = Report{} // the cluster drops the report of an unregistered database
+			w.report = Report{} // the cluster discards the archive progress of an unregistered database
 			w.mu.Unlock()
 			if i == 8 {
 				w.store.Corrupt(layout.EpochFolder(testDB, w.epoch, false).Manifest(), nil)
@@ -81,8 +81,8 @@ func TestUnmergedAgain(t *testing.T) {
 	})
 }
 
-// TestForeignFolder checks that the archiver does not write to its term's folder if another node created
-// it.
+// TestForeignFolder checks that the archiver refuses to write to the archive folder of the current epoch if
+// another node created that folder.
 func TestForeignFolder(t *testing.T) {
 	inWorld(t, func(w *world) {
 		text, err := layout.Epoch{Version: layout.Version, Cluster: "c", Database: testDB, Epoch: w.epoch + 1, Node: "n2", PageSize: testPageSize}.Encode()

@@ -17,7 +17,7 @@ func TestReset(t *testing.T) {
 			if encrypted {
 				w.sealKeys = keys
 			}
-			for range 2 { // the second term's folder continues the first one's
+			for range 2 { // archive in two epochs, so that the second epoch's folder depends on the first
 				w.newTerm(testPolicy())
 				w.run(5*time.Second, time.Second)
 			}

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestKeep checks that a transaction passed to Keep becomes a restore point, even if more is logged before
-// the upload succeeds or the next primary uploads it.
+// TestKeep checks that a restore can stop exactly at a transaction that was passed to Keep. Uploads fail for a
+// while, so more transactions are logged before that one is archived. In one variant, a failover leaves the
+// upload to the next primary.
 func TestKeep(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -8,15 +8,15 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// TestSetPolicy checks that a new policy also applies to pending work, and that a policy with a different
-// number of levels is rejected entirely.
+// TestSetPolicy checks that a new policy also applies to commits that are already waiting for upload. A policy
+// with a different number of compaction levels must be rejected and have no effect.
 func TestSetPolicy(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
 		slow := Policy{Segment: time.Hour, Compaction: []time.Duration{2 * time.Hour, 3 * time.Hour, 4 * time.Hour}}.WithDefaults()
 		w.newTerm(slow)
 		w.run(time.Minute, time.Second)
-		before := w.eventCount(KindSegment) // segments uploaded so far; the slow policy must add none
+		before := w.eventCount(KindSegment) // segments uploaded so far; with an hourly interval, the next minute must add none
 		w.run(time.Minute, time.Second)
 		if n := w.eventCount(KindSegment); n != before {
 			t.Errorf("%d segments in a minute by the slow policy", n-before)

@@ -19,8 +19,8 @@ func sweepPolicy() Policy {
 	}.WithDefaults()
 }
 
-// TestDeletesWait checks that nothing is deleted before the deletion is reported to the cluster and its
-// grace period has passed.
+// TestDeletesWait checks that the archiver deletes an object only after it has reported the planned deletion to
+// the cluster and the grace period has passed.
 func TestDeletesWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -51,8 +51,9 @@ func TestDeletesWait(t *testing.T) {
 	})
 }
 
-// deletionAllowed reports whether a deletion that covers key was reported to the cluster, and was decided
-// at least the grace period ago.
+// deletionAllowed reports whether the archiver was allowed to delete the object with the given key. The
+// archiver must have reported the planned deletion to the cluster, and must have planned it at least the grace
+// period ago.
 func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	w.t.Helper()
 	dir, name := path.Split(key)
@@ -73,8 +74,8 @@ func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	})
 }
 
-// TestMergedGo checks that merged segments are deleted once they are old enough, even after a long idle
-// period.
+// TestMergedGo checks that segments that were merged into larger ones are deleted once they are old enough. The
+// database is idle for ten minutes before the commits start.
 func TestMergedGo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

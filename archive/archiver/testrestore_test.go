@@ -24,8 +24,8 @@ func TestTested(t *testing.T) {
 			w.newTerm(testPolicy())
 		}
 		time.Sleep(time.Minute)
-		// Expect the first test and then four or five more: the weekly interval is randomly shortened by up to a
-		// quarter.
+		// Expect the first test restore and four or five more in four weeks. The number varies because the
+		// weekly interval is randomly shortened by up to a quarter.
 		if n := w.eventCount(KindTest); n < 5 || n > 6 {
 			w.t.Errorf("in four weeks it was tested %d times", n)
 		}
@@ -35,7 +35,8 @@ func TestTested(t *testing.T) {
 	})
 }
 
-// TestNeverTested checks that test restores run only on request if they are disabled by the policy.
+// TestNeverTested checks that a policy can disable periodic test restores, and that an explicitly requested
+// test restore still runs.
 func TestNeverTested(t *testing.T) {
 	inWorld(t, func(w *world) {
 		p := testPolicy()
@@ -53,8 +54,9 @@ func TestNeverTested(t *testing.T) {
 	})
 }
 
-// corruptSnapshot flips a bit in the middle of the newest snapshot and returns its key. A restorability
-// check does not notice this, because it validates only the header and trailer.
+// corruptSnapshot flips a bit in the middle of the newest snapshot and returns the snapshot's key. The
+// archiver's quick restorability check does not notice the damage, because it does not validate an object's
+// pages.
 func (w *world) corruptSnapshot() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})
@@ -71,8 +73,8 @@ func (w *world) corruptSnapshot() (key string) {
 	return key
 }
 
-// TestFindsWrongByte checks that a corrupt byte in a snapshot of an idle database is found and repaired
-// within a week, even in a term that has archived nothing.
+// TestFindsWrongByte checks that a corrupt byte in the snapshot of an idle database is found and repaired
+// within a week. This must also work after a failover to a primary that has no commits to archive.
 func TestFindsWrongByte(t *testing.T) {
 	for _, idle := range []bool{false, true} {
 		inWorld(t, func(w *world) {
@@ -100,8 +102,9 @@ func TestFindsWrongByte(t *testing.T) {
 	}
 }
 
-// TestRenewed checks that the objects needed to restore an idle database never get older than twice the
-// retention period, and that it stays restorable if the store fails while the snapshot is being replaced.
+// TestRenewed checks that the archiver periodically uploads the objects that an idle database needs for a
+// restore again. None may get older than twice the retention period. The database must stay restorable even
+// while the upload of its snapshot fails.
 func TestRenewed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -145,8 +148,8 @@ func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
 	for _, c := range []struct {
-		// proven, tested and since are the times elapsed since the last restorability check, the last test
-		// restore and the node's start. For proven and tested, 0 means never.
+		// These fields say how long ago the last restorability check (proven), the last test restore (tested)
+		// and the node's start (since) took place. For the first two, 0 means never.
 		proven, tested, since time.Duration
 		want                  string
 	}{
@@ -154,7 +157,9 @@ func TestExpired(t *testing.T) {
 		{0, 0, 1000 * hour, ""},
 		{29 * hour, 300 * hour, 1000 * hour, ""},
 		{31 * hour, 24 * hour, 1000 * hour, "restorability check was at 2026-02-28T05:00:00Z, up to transaction 7; the next has been due since 2026-03-01T05:00:00Z"},
-		{1000 * hour, 1000 * hour, hour, ""}, // Checks that fell due while the node was stopped are not overdue yet.
+		// The restorability check and the test restore fell due while the node was stopped. It started only an
+		// hour ago, so neither counts as overdue.
+		{1000 * hour, 1000 * hour, hour, ""},
 		{hour, 340 * hour, 1000 * hour, "last successful test restore was at"},
 	} {
 		r := Report{TXID: 9}

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// loseObjects starts a term, archives two commits and then deletes objects from the store. It deletes those
-// written since the second commit if newestOnly is true, and otherwise all of them.
+// loseObjects starts an archiver, archives two commits and then deletes objects from the store. If newestOnly
+// is true, it deletes only the objects written since the second commit. Otherwise it deletes all objects.
 func (w *world) loseObjects(newestOnly bool) {
 	w.t.Helper()
 	w.newTerm(testPolicy())
@@ -63,7 +63,8 @@ func TestFlushVerifiedFailsUntilRepaired(t *testing.T) {
 	})
 }
 
-// Calls of Flush and Test that wait for a job return ErrUnknown when Forget unregisters the database.
+// If Forget unregisters a database while Flush or Test is blocked on that database, the blocked call returns
+// ErrUnknown.
 func TestForgetWakesWaiters(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -86,8 +87,8 @@ func TestForgetWakesWaiters(t *testing.T) {
 	})
 }
 
-// A new primary checks the store soon after it starts and sets Status.Found, even if the database has no
-// new commits.
+// Soon after it starts, a new primary confirms in the store that the database is archived, even if there are no
+// new commits. It then sets Status.Found.
 func TestNewTermFindsIdleDatabase(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

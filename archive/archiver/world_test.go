@@ -35,7 +35,7 @@ type world struct {
 	rnd       *rand.Rand
 	dir       string
 	store     *store.Memory
-	sealKeys  *sealed.Keys  // encryption keys for the next term; nil disables encryption
+	sealKeys  *sealed.Keys  // keys that the test restores with and gives to the next archiver; nil disables encryption
 	termStore store.Store   // the store that the current archiver uses, with encryption and clock skew applied
 	skew      time.Duration // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
 	log       *txlog.Log
@@ -45,7 +45,7 @@ type world struct {
 	pages   map[uint32][]byte // current database content, by page number
 	count   uint32
 	pos     walstream.Position
-	history map[walstream.TXID]map[uint32][]byte // content after each transaction
+	history map[walstream.TXID]map[uint32][]byte // database content after each transaction, by page number
 	times   map[walstream.TXID]time.Time
 
 	mu          sync.Mutex
@@ -55,9 +55,9 @@ type world struct {
 	events      map[EventKind]int
 	committed   walstream.Position // position durable on a quorum; zero means the end of the log
 	opens       int                // how often the database was opened for reading
-	reportsFail bool               // if true, the Tell method rejects progress reports
+	reportsFail bool               // if true, the simulated cluster rejects the archiver's progress reports
 	decided     []Range            // all deletions that the archiver has ever reported to the cluster
-	clockErr    error              // returned by Config.Agree
+	clockErr    error              // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
 
 	archiver *Archiver
 	end      func()
@@ -186,7 +186,7 @@ func (w *world) append(t *walstream.Txn) {
 	}
 }
 
-// run commits at the given interval for the duration d.
+// run repeatedly commits a transaction and sleeps for the given interval, until the duration d has passed.
 func (w *world) run(d time.Duration, every time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(every) {
 		w.commit()
@@ -196,7 +196,8 @@ func (w *world) run(d time.Duration, every time.Duration) {
 // testPolicy returns the default policy.
 func testPolicy() Policy { return Policy{}.WithDefaults() }
 
-// newTerm starts a new term, as after a restart or a failover.
+// newTerm stops the current archiver, if any, and starts a new one in the next epoch, as after a restart or a
+// failover.
 func (w *world) newTerm(p Policy) {
 	w.t.Helper()
 	w.stop()
@@ -238,7 +239,7 @@ func (w *world) newTerm(p Policy) {
 	}
 }
 
-// stop ends the term, if there is one.
+// stop stops the current archiver, if there is one, and waits for it.
 func (w *world) stop() {
 	if w.end != nil {
 		w.end()
@@ -284,7 +285,8 @@ func (w *world) allowReports(can bool) {
 	w.reportsFail = !can
 }
 
-// setClockErr sets the error that Config.Agree returns. A non-nil error suspends deletions.
+// setClockErr sets the result of the archiver's check that the clocks are correct. While the error is non-nil,
+// the archiver deletes no expired objects.
 func (w *world) setClockErr(why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -372,8 +374,8 @@ func (f *memFile) WriteAt(b []byte, off int64) (int, error) {
 	return copy(f.content[off:], b), nil
 }
 
-// restored restores to a target, compares the result with the recorded content of the transaction it
-// reached, and returns that transaction.
+// restored restores the database to the target t and returns the TXID that the restore reached. It returns an
+// error if the restored content differs from the content recorded at that transaction.
 func (w *world) restored(t restore.Target) (walstream.TXID, error) {
 	return w.restoredWith(w.sealKeys, t)
 }
@@ -402,7 +404,7 @@ func (w *world) restoredWith(keys *sealed.Keys, t restore.Target) (walstream.TXI
 	return plan.TXID, nil
 }
 
-// wantRestored checks that a restore to t yields transaction want.
+// wantRestored checks that a restore to the target t reaches the wanted transaction, with the correct content.
 func (w *world) wantRestored(t restore.Target, want walstream.TXID) {
 	w.t.Helper()
 	got, err := w.restored(t)

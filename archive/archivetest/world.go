@@ -39,7 +39,7 @@ type World struct {
 // Options configures the database of a World.
 type Options struct {
 	PageSize uint32 // default 512
-	Pages    uint32 // initial size of the database; default 20
+	Pages    uint32 // initial size of the database in pages; default 20
 	Seed     uint64
 	// Litestream makes the World write a Litestream backup at the store's root instead of an lsnode archive.
 	// That backup has no manifest, and its objects have only a timestamp as metadata. The database name is
@@ -49,15 +49,15 @@ type Options struct {
 	Compressible bool
 }
 
-// term holds the transactions of one epoch. It shares those up to and including the TXID branch with its
+// term holds the transactions of one epoch. The branch field is the last TXID that the epoch shares with its
 // parent epoch.
 type term struct {
 	epoch   walstream.Epoch
 	parent  *term
 	branch  walstream.TXID
-	commits []commit // transactions from branch+1 on
+	commits []commit // the epoch's own transactions, which follow those shared with its parent
 	folder  layout.Folder
-	table   *pagesum.Table // page checksums after the last element of commits
+	table   *pagesum.Table // page checksums after the epoch's last generated transaction
 }
 
 // commit is one transaction.
@@ -95,7 +95,7 @@ func New(t testing.TB, st store.Store, database string, o Options, script string
 	return w
 }
 
-// Run executes further script commands.
+// Run adds to the archive by executing another script; see [New] for the syntax.
 func (w *World) Run(script string) {
 	w.t.Helper()
 	for line := range strings.Lines(script) {
@@ -161,8 +161,8 @@ func (w *World) number(s string) uint64 {
 	return n
 }
 
-// object writes a segment or snapshot to the current epoch's folder. word is its TXID range from the
-// script: "2-5", or "5" for 1-5.
+// object writes a segment or snapshot to the current epoch's folder. The word argument is the object's TXID
+// range, such as "2-5". A single number such as "5" stands for 1-5.
 func (w *World) object(level layout.Level, word string) {
 	w.t.Helper()
 	first, last, ok := strings.Cut(word, "-")
@@ -177,7 +177,7 @@ func (w *World) object(level layout.Level, word string) {
 	}
 }
 
-// Meta returns the metadata for segment s of an epoch, whose bytes are b.
+// Meta returns the object metadata for segment s of the given epoch. b is the encoded segment.
 func (w *World) Meta(epoch walstream.Epoch, s layout.Segment, b []byte) store.Meta {
 	c := layout.Contents{
 		Epoch: epoch, Post: w.Checksum(epoch, s.Max), Time: Time(s.Max),
@@ -195,7 +195,7 @@ func (w *World) Meta(epoch walstream.Epoch, s layout.Segment, b []byte) store.Me
 // Time returns the commit time of a transaction.
 func Time(txid walstream.TXID) time.Time { return Origin.Add(time.Duration(txid) * time.Second) }
 
-// Encode returns the bytes of an object of an epoch.
+// Encode returns the LTX file for the segment or snapshot s of the given epoch.
 func (w *World) Encode(epoch walstream.Epoch, s layout.Segment) []byte {
 	w.t.Helper()
 	pages := map[uint32][]byte{}
@@ -242,7 +242,8 @@ func (w *World) commit(r *term, txid walstream.TXID) commit {
 	return r.commits[txid-r.branch-1]
 }
 
-// generate creates the next transaction of an epoch. It includes all pages by which the database grows.
+// generate creates the next transaction of an epoch. If the database grows, the transaction writes every new
+// page.
 func (w *World) generate(r *term) commit {
 	c := commit{pages: map[uint32][]byte{}}
 	txid, old := r.branch+walstream.TXID(len(r.commits))+1, uint32(0)
@@ -334,7 +335,7 @@ func (w *World) Position(epoch walstream.Epoch, txid walstream.TXID) walstream.P
 	return walstream.Position{Epoch: r.epoch, TXID: txid, Checksum: w.Checksum(epoch, txid)}
 }
 
-// Key returns the key of an object of an epoch.
+// Key returns the store key of the segment or snapshot with the given epoch, level and TXID range.
 func (w *World) Key(epoch walstream.Epoch, level layout.Level, first, last walstream.TXID) string {
 	return w.terms[epoch].folder.Key(layout.Segment{Level: level, Min: first, Max: last})
 }

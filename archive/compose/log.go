@@ -23,17 +23,19 @@ var ErrGap = errors.New("the log lacks the transactions after")
 // Log is the part of [txlog.Log] that this package uses.
 type Log interface {
 	// At returns the position after the last transaction with a TXID of at most txid. It returns false if the
-	// log does not reach back that far.
+	// log does not reach back that far or cannot be read.
 	At(db string, txid walstream.TXID) (walstream.Position, bool)
 	// Since iterates over the transactions after a position. Errors wrap [txlog.ErrTruncated] or
 	// [txlog.ErrNotOnLine] if the log does not contain the position.
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 }
 
-// Collect adds logged transactions to c, starting after the position from and ending with the TXID until.
-// It stops before the first transaction for which the callback enough returns true. It returns the position
-// and commit time of the last transaction added. The error wraps [ErrGap] if the log lacks the
-// transactions, the page size changes, or nothing was added.
+// Collect adds to c the logged transactions that follow the position given in the from argument. It stops at
+// the end of the log, or after the TXID given in the until argument. It also stops before a transaction for
+// which the enough callback returns true.
+//
+// Collect returns the position and commit time of the last transaction added. The error wraps [ErrGap] if the
+// log does not contain the starting position, the page size changes, or nothing was added.
 func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from walstream.Position,
 	until walstream.TXID, enough func(*walstream.Txn) bool) (last walstream.Position, at time.Time, err error) {
 	start, ok := log.At(db, from.TXID)
@@ -69,8 +71,9 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 	return last, at, nil
 }
 
-// Segment rebuilds the segment s from the log and returns it with its metadata. Temporary files go in dir.
-// Errors wrap [ErrGap] if the log lacks the transactions or has no transaction at either boundary.
+// Segment rebuilds the segment s from the log. It returns the file and its metadata, without the Sum field.
+// Temporary files go in dir. The error wraps [ErrGap] if the log lacks the transactions, or if s does not start
+// and end at the boundaries of log entries.
 func Segment(ctx context.Context, dir string, log Log, db string,
 	s layout.Segment) (_ *ltxfile.File, _ layout.Contents, err error) {
 	from, _ := log.At(db, s.Min-1)

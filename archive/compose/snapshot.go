@@ -12,10 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Snapshot builds a snapshot of a database at the position goal. It merges an archived snapshot with the
-// segments after it, using dir for temporary files. It passes on errors from [restore.Source.Plan] and
-// [restore.ReadStep]. The error wraps [restore.ErrDamaged] if the result does not have the checksum of
-// goal.
+// Snapshot builds a snapshot of a database at the given position, by merging an archived snapshot with the
+// segments after it. Temporary files go in dir. Errors from [restore.Source.Plan] and [restore.ReadStep] are
+// passed on. The error wraps [restore.ErrDamaged] if the result does not have the position's checksum.
 func Snapshot(ctx context.Context, dir string, s store.Store, db string,
 	goal walstream.Position) (_ *ltxfile.File, _ layout.Contents, err error) {
 	plan, err := restore.NewSource(s, db).Plan(ctx, restore.Target{TXID: goal.TXID})

@@ -14,13 +14,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Version is the current format version of manifests and metadata.
+// Version is the current format version of the manifests epoch.json and cluster.json.
 const Version = 1
 
 // MaxManifest is the maximum size of a manifest in bytes. It limits the memory that readers allocate.
 const MaxManifest = 64 << 10
 
-// Errors for manifests that cannot be decoded.
+// Errors for manifests and segment metadata that cannot be decoded.
 var (
 	ErrVersion  = errors.New("written by an unsupported version of lsnode")
 	ErrManifest = errors.New("invalid manifest")
@@ -40,9 +40,9 @@ type Epoch struct {
 	Created  time.Time       `json:"created"`
 	PageSize uint32          `json:"pageSize"`
 
-	// Parent is the epoch of the folder that this folder continues, or zero if this folder starts with a
-	// snapshot. Branch is the last transaction that a restore reads from the parent, so this folder's segments
-	// start at Branch+1. BranchChecksum is the database checksum at Branch.
+	// Parent is the epoch of the folder that this folder continues. It is zero if there is none, and this
+	// folder then starts with a snapshot. Branch is the last transaction that a restore reads from the parent,
+	// so this folder's segments start at Branch+1. BranchChecksum is the database checksum at Branch.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
@@ -51,9 +51,9 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a commit of an earlier epoch that this epoch's history has discarded. That is the
-// case if p lies beyond e.Start, or has the same TXID as e.Start and another checksum. Left returns false if
-// the manifest has no Start.
+// Left reports whether p is a commit of an earlier epoch that this epoch has discarded. It compares p with
+// e.Start, the position at which this epoch's primary took over. The commit was discarded if it lies beyond
+// that position, or has the same TXID but another checksum. Left returns false if e.Start is zero.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -105,8 +105,9 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	return e, nil
 }
 
-// Metadata keys for a manifest's node name and file name. They are not manifest fields, because an older
-// lsnode would reject a manifest with an unknown field as altered.
+// Object metadata keys for the primary's display name and the database's file name. These names are stored in
+// the manifest's metadata instead of its JSON, because older lsnode versions reject a manifest that has unknown
+// fields.
 const (
 	metaNode = "lsnode-node-name"
 	metaFile = "lsnode-file-name"
@@ -126,8 +127,8 @@ func FileName(m store.Meta) string { return m[metaFile] }
 // NodeName returns the primary's name from a manifest's metadata, or "".
 func NodeName(m store.Meta) string { return m[metaNode] }
 
-// Contents is the metadata of a segment or snapshot. Object stores hold it as object metadata, and
-// directories in a sidecar file.
+// Contents is the metadata of a segment or snapshot. An object store holds it as object metadata. A directory
+// holds it in a separate file next to the object.
 type Contents struct {
 	Epoch walstream.Epoch    // epoch of the last transaction
 	Pre   walstream.Checksum // database checksum before the segment; zero for a snapshot
@@ -157,8 +158,8 @@ func (c Contents) Meta() store.Meta {
 	return m
 }
 
-// Recorded reports whether c has checksums. It has none for a Litestream replica, or for a segment that was
-// copied without its object metadata.
+// Recorded reports whether c has database checksums. They are missing in a Litestream backup, and for a segment
+// that was copied without its object metadata.
 func (c Contents) Recorded() bool { return c.Post != 0 }
 
 // Lost reports whether m has none of the "lsnode-" keys that are stored with a segment. This happens when

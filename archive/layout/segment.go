@@ -31,7 +31,7 @@ type Folder struct {
 	// Key prefix: DATABASE/EPOCH, with the epoch as 16 hex digits. For a Litestream replica it is the replica's
 	// root, which may be empty.
 	Prefix    string
-	Directory bool // Levels are named as in a local directory ("ltx/0/") and not as on S3 ("0000/").
+	Directory bool // If true, levels are named as in a file system ("ltx/0/") instead of as on S3 ("0000/").
 }
 
 // EpochFolder returns the folder of an epoch of a database.

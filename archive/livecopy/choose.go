@@ -8,25 +8,31 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// This file decides which destination to follow and how fresh the replica is. It does no I/O.
+// This file decides which archive destination to follow and how fresh the replica is. It does no I/O.
 
-// relation says how a destination's newest state relates to the replica.
+// relation says how the newest database state in an archive destination relates to the local replica.
 type relation int
 
 const (
-	same      relation = iota // the destination's newest state is the replica's
-	ahead                     // the destination has a newer state of the same cluster, or there is no replica
-	behind                    // the destination has an older state of the same cluster, or one that the cluster has discarded
-	unrelated                 // the destination holds a different history than the replica, such as another cluster's
+	same  relation = iota // the archive destination's newest state equals the replica's state
+	ahead                 // the archive destination has a later state of the replica's history, or no replica exists yet
+	// behind means that the archive destination holds the replica's cluster, but cannot update the replica. Its
+	// newest state is older than the replica's, or ends with a commit that the cluster has discarded.
+	behind
+	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
 
-// answer is the result of polling one destination.
+// answer is the result of polling one archive destination for its newest state.
 type answer struct {
-	began time.Time // when the poll started; zero if no poll has finished
+	// began is the start time of the poll that this answer describes. It is zero until the destination's first
+	// poll has finished or timed out.
+	began time.Time
 	head  restore.Head
-	// unconfirmed is the period before began in which head may lack archived commits; see [restore.Trail.Poll].
+	// unconfirmed is how stale the poll's result may be. The poll may have missed commits that were archived up
+	// to this long before it started; see [restore.Trail.Poll].
 	unconfirmed time.Duration
-	// continues reports whether a Litestream replica still holds the history that the replica follows.
+	// continues matters only if the destination holds a Litestream backup. It reports whether that is still the
+	// backup from which the local replica was built, rather than a reinitialized or different one.
 	continues bool
 	err       error
 }
@@ -54,15 +60,15 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the destination's history is obsolete, given the newest known state. It is
-// obsolete if newest belongs to another cluster, or if the epoch of newest has discarded the destination's
-// last commit.
+// superseded reports whether the polled destination holds an obsolete history, compared with the newest known
+// state of the database. The history is obsolete if the newest state belongs to another cluster. It is also
+// obsolete if the newest state's epoch has discarded the destination's last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
 
-// rank returns the indexes of the successful answers, newest state first. On a tie, the destination listed
-// first wins, as in a restore.
+// rank returns the indexes of the successful poll results, newest database state first. On a tie, the archive
+// destination that is listed first wins, as in a restore.
 func rank(answers []answer) (order []int) {
 	for i, a := range answers {
 		if a.ok() {
@@ -73,12 +79,15 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the destinations that the replica may follow, best first. The later ones
-// serve as fallbacks if the best cannot be read.
+// candidates returns the indexes of the archive destinations that the replica may follow, best first. The later
+// ones serve as fallbacks if the best cannot be read.
 //
-// The replica never moves to an older state of its cluster. It moves to an unrelated history in two cases.
-// Either that history is newer, or every destination has answered and none holds the replica's history. The
-// second case means that the operator has configured another archive.
+// The replica never moves to an older state of its cluster. It may move to an unrelated history, such as
+// another cluster's, in two cases:
+//   - [restore.Head.Compare] ranks that history above the replica. Between clusters, the more recently created
+//     manifest wins.
+//   - Every destination has answered, and none holds the replica's history. This happens, for example, when the
+//     operator configures another archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })
@@ -93,23 +102,27 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 	return usable
 }
 
-// assessment says how fresh the replica is and which destinations have problems, based on one round of polls.
+// assessment says how fresh the replica is and which archive destinations have problems, based on the latest
+// poll of each destination.
 type assessment struct {
-	// errs holds an error or nil for each destination. Lagging behind another destination is not an error.
+	// errs holds an error or nil for each archive destination. A destination that merely lags behind the
+	// replica has no error, provided that another destination has the replica's state.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
 	// current is the time up to which the replica is known to have every archived commit; zero if unknown.
 	current time.Time
 }
 
-// assess determines from the polls how fresh the replica is, after it has been updated. committed is the
-// commit time of the replica's position, if known.
+// assess determines how fresh the replica is, from the latest poll result of each archive destination. Call it
+// after updating the replica. The committed argument is the commit time of the replica's position, if known.
 //
-// Freshness requires that one destination's newest state is the replica's and that none has a newer one. If
-// every destination has answered, the replica is then current as of the earliest time that a poll has
-// confirmed. Otherwise the missing destination may have newer commits, and the one that answers may be stale.
-// The only evidence is then the commit time, so the lag of an idle database grows until every destination
-// answers again.
+// Freshness is unknown unless some destination ends at the replica's state and no usable one has a newer state.
+// Each successful poll covers the commits that were archived up to some time. If every poll succeeded, the
+// replica is current as of the earliest of those times.
+//
+// If a poll failed, that destination may have newer commits, and the others may be stale. The replica then
+// counts as current only up to its last commit time. The reported lag of an idle database therefore grows until
+// every destination answers again.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)

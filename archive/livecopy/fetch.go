@@ -71,8 +71,8 @@ func (f *fetched) close() error {
 	return err
 }
 
-// txn returns the fetched pages as one transaction. from is the replica's current position, and table holds
-// its page checksums.
+// txn returns the downloaded pages as one transaction for the replica. The arguments are the replica's current
+// position and its page checksums. After a full download, the transaction contains only the pages that differ.
 func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream.Txn, error) {
 	pages := f.changed
 	if f.allSums != nil {

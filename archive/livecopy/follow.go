@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// Place is an archive destination that holds the database.
+// Place is an archive destination, such as a bucket or a directory, that holds the database.
 type Place struct {
 	URL string
 	// Open connects to the destination. The Follower calls it on each poll until one call succeeds, and then
@@ -36,8 +36,8 @@ type Config struct {
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that a destination cannot update the replica. The destination has only an older state, a
-// history that the cluster has discarded, or an unrelated history.
+// ErrBehind means that the replica cannot follow one of the stores that hold the archive. That store has only
+// an older state than the replica, commits that the cluster has discarded, or an unrelated history.
 var ErrBehind = restore.ErrBehind
 
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
@@ -56,9 +56,9 @@ type Status struct {
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
 	// Current is the time up to which the replica is known to have every archived commit, or zero if that is
-	// unknown. It advances with each poll in which all destinations respond and the replica has the newest
-	// state among them. While a destination does not respond, it advances only to the commit time of newly
-	// applied commits.
+	// unknown. It normally advances with each poll, provided that all archive destinations respond and none is
+	// ahead of the replica. While a destination does not respond, Current can advance no further than the time
+	// of the replica's last commit.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
@@ -66,17 +66,20 @@ type Status struct {
 
 // PlaceStatus reports whether a destination is readable.
 type PlaceStatus struct {
-	URL    string
-	Err    error // why the destination cannot be followed, or that the replica's content is corrupt; nil if there is no problem
-	Polled bool  // at least one poll of this destination has succeeded, failed or timed out
+	URL string
+	// Err says why the replica cannot follow this archive destination, or is nil if there is no problem. It is
+	// also set if the replica's content does not match its checksum.
+	Err    error
+	Polled bool // at least one poll of this destination has succeeded, failed or timed out
 }
 
 // Follower keeps a replica at an archive's newest state. Only one Run or Promote may be active at a time.
 // The other methods are safe for concurrent use.
 type Follower struct {
 	cfg Config
-	// timeout limits one poll, and grace is how long Promote waits for a slow destination. They equal
-	// pollTimeout and [restore.ShortPatience], except in tests.
+	// timeout is how long a poll may take before its archive destination is reported as unresponsive. grace is
+	// how long Promote waits for a slow destination if another one is available. They equal pollTimeout and
+	// [restore.ShortPatience], except in tests.
 	timeout, grace time.Duration
 	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
 	committed time.Time
@@ -121,11 +124,13 @@ func (f *Follower) update(change func(*Status)) {
 	f.changed.Notify()
 }
 
-// Run follows the archive until ctx is done, and then closes the replica. If the archive has no snapshot of the
-// database yet, Run waits for one. If there is no replica and every destination fails for another reason, Run
-// returns their errors. Once a replica exists, failed polls are retried. If the replica's path is unusable, the
-// error may wrap [ErrFollowed], [ErrInTheWay], [ErrReleased] or [ErrReplaced]. The replica stays read-only
-// after Run returns, and the next Run resumes from it.
+// Run follows the archive until ctx is done, and then closes the replica. The replica stays read-only after Run
+// returns, and the next Run resumes from it.
+//
+// While there is no replica, Run waits for destinations that do not respond or have no snapshot of the database
+// yet. If every destination fails for another reason, Run returns their errors. Once a replica exists, failed
+// polls are retried. If the replica's path is unusable, the error may wrap [ErrFollowed], [ErrInTheWay],
+// [ErrReleased] or [ErrReplaced].
 func (f *Follower) Run(ctx context.Context) (err error) {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -158,17 +163,17 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether to keep polling a destination that returned err while there is no replica yet.
-// It is true if the first snapshot may still appear without the operator's help.
+// worthWaiting reports whether to keep polling an archive destination that returned err, while there is no
+// replica yet. It is true if the database's first snapshot may still appear there without the operator's help.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
 }
 
-// Promote verifies the replica's checksum, brings it to the newest state in the destinations, and turns it into
-// an ordinary, writable database that is no longer followed. A corrupt replica is repaired from the archive,
-// or else not promoted. At least one destination must be readable; Promote logs a warning for each of the
-// others. Run must not be active.
+// Promote turns the replica into an ordinary, writable database that no longer follows the archive. It first
+// verifies the replica's checksum and updates the replica to the newest readable state in the archive. It
+// repairs a corrupt replica from the archive, and fails if it cannot. At least one archive destination must be
+// readable. Promote logs a warning for each unreadable one. Run must not be active.
 func (f *Follower) Promote(ctx context.Context) error {
 	l, err := openLive(ctx, f.cfg.Path, f.cfg.Logger)
 	if err != nil {
@@ -197,8 +202,9 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// Promote makes only one attempt. So give up early on a stalled download only if another destination is
-	// left to try.
+	// Promote tries each archive destination only once, so it cannot retry a download that it has abandoned.
+	// Use a short stall timeout while another destination is left to try, and a long one for the last
+	// destination.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -243,8 +249,9 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// evaluate assesses the replica's freshness after a round of polls, as assess does. It adds the errors of
-// failed downloads, and an error if the replica's content does not match its position.
+// evaluate returns how fresh the replica is and which archive destinations have problems. It extends the result
+// of assess, which considers only the polls. A destination also gets an error if the last update from it
+// failed, or if the replica's content does not match its checksum.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()
@@ -259,7 +266,8 @@ func (f *Follower) evaluate(l *live, p *poller) assessment {
 	return s
 }
 
-// publish updates the status after a round, and logs when a destination fails or recovers.
+// publish updates the Follower's status from the assessment of the latest polls. It also logs when an archive
+// destination fails or recovers.
 func (f *Follower) publish(l *live, p *poller, s assessment) {
 	for i, d := range p.all {
 		switch err := s.errs[i]; {
@@ -278,8 +286,9 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// If every destination answered, s.current is exact and replaces the old value even if that was later.
-		// Otherwise it is an estimate from commit times, and may only advance the value.
+		// Update the time up to which the replica is known to be current. If every destination answered, the
+		// new time is reliable, so accept it even if it is earlier than the old one. Otherwise it is only an
+		// estimate from the last commit time, so accept it only if it is later.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

@@ -18,27 +18,31 @@ const (
 	historyVersion = 1
 )
 
-// history identifies the cluster and epoch whose commits the replica follows, which a position alone does
-// not. It is stored in historyFile before a replica is created, and updated when it changes. A replica from
-// an earlier lsnode version has no such file. It adopts the history of the first destination that confirms
-// its checksum.
+// history identifies the cluster and epoch whose commits the replica follows. The replica's position is not
+// enough for that, because a position does not name a cluster. The history is written to historyFile before a
+// replica is created, and again when it changes. A replica from an earlier lsnode version has no such file. It
+// adopts the history of the first archive destination that it follows successfully.
 type history struct {
 	Version int `json:"version"`
-	// These fields come from the manifest of the highest epoch that the replica has followed.
+	// Cluster, Epoch, Created and Start are copied from an epoch's manifest in the archive. That epoch is the
+	// highest one seen in the history that the replica follows.
 	Cluster string             `json:"cluster"`
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// Reached is a position that the replica has reached in its current epoch. It is needed after a crash,
-	// when the replica's recorded position may still be in an earlier epoch.
+	// Reached is a position that the replica has reached in its current epoch. After a crash, the position in
+	// the replica's state file may still be in an earlier epoch. Reached then keeps the replica from following
+	// an archive that ends in that earlier epoch.
 	Reached walstream.Position `json:"reached"`
 	// Fingerprints identify the history of a Litestream backup. They are empty for an lsnode archive.
 	Fingerprints []restore.Fingerprint `json:"fingerprints,omitempty"`
-	// Directory is the inode number of the state directory. It changes when the directory is copied.
+	// Directory is the inode number that the replica's state directory had when this record was saved. A
+	// different number later shows that the directory was copied.
 	Directory uint64 `json:"directory"`
 }
 
-// loadHistory reads the history file. If it is missing, the history is unknown.
+// loadHistory reads the file that records which cluster and epoch the replica follows. If the file is missing,
+// l.history is left zero, which means unknown.
 func (l *live) loadHistory() error {
 	l.history = history{}
 	if err := durable.ReadJSON(l.file(historyFile), historyVersion, &l.history); err != nil {
@@ -47,7 +51,8 @@ func (l *live) loadHistory() error {
 	return nil
 }
 
-// head returns the replica's state in the form in which destinations are compared.
+// head returns the replica's cluster, epoch and position as a [restore.Head], so that the replica can be
+// compared with the newest state of an archive destination.
 func (l *live) head() restore.Head {
 	h := l.history
 	at := l.position()
@@ -60,9 +65,9 @@ func (l *live) head() restore.Head {
 	}
 }
 
-// recordHistory durably records that the replica follows the history to which head belongs. The recorded
-// epoch never decreases, unless switched is set, which means that the replica has moved to an unrelated
-// history. Most calls change nothing and write nothing.
+// recordHistory durably records which cluster and epoch the replica follows, taking them from the head
+// argument. Set switched if the replica is new or has moved to an unrelated history, such as another cluster's.
+// Unless switched is set, the recorded epoch never decreases. Most calls change nothing and write nothing.
 func (l *live) recordHistory(head restore.Head, switched bool) error {
 	h, m := l.history, head.Manifest
 	if switched || m.Epoch >= h.Epoch {
@@ -75,8 +80,9 @@ func (l *live) recordHistory(head restore.Head, switched bool) error {
 	return l.saveHistory(h)
 }
 
-// saveHistory writes h to the history file, with the current inode number of the state directory. It skips
-// the write if nothing has changed.
+// saveHistory durably writes h, the record of which cluster and epoch the replica follows. It adds the state
+// directory's inode number, so that a later run can detect that the directory was copied. It skips the write if
+// nothing has changed.
 func (l *live) saveHistory(h history) error {
 	dir, err := os.Stat(l.dir)
 	if err != nil {

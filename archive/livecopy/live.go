@@ -30,7 +30,7 @@ var (
 	// ErrReleased means that the replica was turned into an ordinary, writable database, so it can no longer
 	// follow the archive.
 	ErrReleased = errors.New("the file is now an ordinary database that applications may have written to; to follow again, move it away with its -wal and -shm")
-	// ErrReplaced means that the replica's files were removed or replaced while they were open.
+	// ErrReplaced means that the replica's files were removed, replaced or overwritten while they were open.
 	ErrReplaced = errors.New("the replica's file, -wal or -shm was removed or replaced; start the command again")
 )
 
@@ -48,16 +48,16 @@ func Folder(path string) string {
 type live struct {
 	path, dir string // Paths of the replica and of its state directory.
 	log       *slog.Logger
-	lock      *os.File // An exclusive lock on this file keeps other followers out.
+	lock      *os.File // An exclusive lock on this file keeps other processes from updating the same replica.
 
-	// The next four fields are nil while there is no replica.
+	// db, table, replica and stop are nil while there is no replica.
 	db      *sqlitedb.DB
 	table   *pagesum.Table // checksums of the replica's pages
 	replica *apply.Replica
 	stop    func() // stops replica.Run and waits for it
 
-	history  history // zero if unknown
-	verified bool    // the entire replica has been read since openLive, whether or not its checksum matched
+	history  history // the cluster and epoch whose commits the replica follows; zero if unknown
+	verified bool    // the entire replica has been read to verify its checksum, whether or not it matched
 }
 
 // openLive locks the state directory for path and opens the replica, if it exists.
@@ -183,7 +183,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		l.log.Info("verifying the replica", "path", l.path, "start", l.replica.Start())
 		return l.verify(ctx)
 	}
-	// Touched reports changes since its previous call, so this call sets the baseline.
+	// Remember the file's current change time and size, so that later checks detect only new modifications by
+	// other processes. Touched stores them as a side effect.
 	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
@@ -224,8 +225,8 @@ func (l *live) matchesPosition() bool {
 	return l.replica != nil && l.table.Checksum() == l.replica.Applied().Checksum
 }
 
-// applyFetched applies fetched pages to the replica atomically, or creates the replica from them. head
-// describes the state that they lead to.
+// applyFetched applies downloaded pages to the replica atomically, or creates the replica from them. The head
+// argument describes the archived state that the replica then has.
 func (l *live) applyFetched(ctx context.Context, f *fetched, head restore.Head) error {
 	if f.allSums != nil && (l.db == nil || l.table.PageSize() != f.PageSize) {
 		return l.replace(ctx, f, head)
@@ -244,8 +245,8 @@ func (l *live) applyFetched(ctx context.Context, f *fetched, head restore.Head) 
 // replace installs the fetched file as the replica. Connections to the previous replica, if there is one, get
 // an error and must reopen the path.
 func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error {
-	// Close the file before it becomes the replica. Closing it later would release this process's SQLite locks
-	// on it.
+	// Close the file before it becomes the replica. Closing any descriptor of a file releases all of the
+	// process's POSIX locks on it, so a later close would drop SQLite's locks.
 	if err := f.file.Close(); err != nil {
 		return err
 	}
@@ -257,8 +258,8 @@ func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error
 		}
 	}
 	gone := []string{l.file("pages"), l.file("applied")}
-	// If the state file exists, there was a replica at this path before. Its WAL must not be applied to the new
-	// file.
+	// The "applied" file records a replica's position. If it exists, an earlier replica was at this path.
+	// Remove that replica's WAL, so that SQLite does not apply it to the new file.
 	if _, err := os.Stat(l.file("applied")); err == nil {
 		gone = append(gone, l.path+"-wal", l.path+"-shm")
 	}
@@ -267,7 +268,8 @@ func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error
 			return err
 		}
 	}
-	// Record the history first, so that no interruption leaves a replica without it.
+	// Record the replica's cluster and epoch before creating the replica, so that a crash cannot leave a
+	// replica of unknown origin.
 	if err := l.recordHistory(head, true); err != nil {
 		return err
 	}

@@ -10,16 +10,18 @@ import (
 	"github.com/lsnode/lsnode/archive/restore"
 )
 
-// destination is a Place with its polling state.
+// destination is one store that holds the archive, together with the state of polling it.
 type destination struct {
 	Place
-	trail *restore.Trail // reads the destination; nil until Open succeeds. While a poll runs, only its goroutine may use trail.
+	trail *restore.Trail // reads the archive; nil until Open succeeds. A running poll has exclusive use of it.
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	unused  bool      // A successful answer arrived between two rounds. The next round uses it instead of polling again.
-	// suspect is set if the last poll failed or was overdue. Rounds then stop waiting for this destination as
-	// soon as another has answered.
+	// unused is set if a slow poll succeeded while the poller was sleeping. The next call of poller.start then
+	// keeps that result instead of polling this destination again.
+	unused bool
+	// suspect is set if the last poll of this destination failed or was overdue. poller.await then stops
+	// waiting for this destination as soon as another one has answered.
 	suspect bool
 
 	// why the last attempt to update the replica from this destination failed; nil if it succeeded or no longer
@@ -27,12 +29,12 @@ type destination struct {
 	readErr  error
 	retryAt  time.Time     // after a failed update, the next update from this destination waits until this time
 	stallMax time.Duration // how long a download may make no progress; see [Follower.download]
-	logged   bool          // a problem has been logged, and the recovery has not
+	logged   bool          // a problem with this destination has been logged, and its recovery has not been logged yet
 }
 
-// poller polls all destinations concurrently, so that an unresponsive one cannot block the others. Each
-// destination has at most one poll running, which may outlast several rounds. Its methods are not safe for
-// concurrent use.
+// poller polls all archive destinations concurrently, so that an unresponsive one cannot block the others. Each
+// destination has at most one poll running. A slow poll keeps running while the other destinations are polled
+// again. The methods of poller are not safe for concurrent use.
 type poller struct {
 	all      []*destination
 	timeout  time.Duration // how long a poll may take before its destination is reported as unresponsive
@@ -53,8 +55,9 @@ func newPoller(places []Place, timeout time.Duration) *poller {
 	return p
 }
 
-// poll returns the destination's newest state. If the local replica was built from a Litestream backup,
-// fingerprints identify that backup's history, and poll also checks that the destination still holds it.
+// poll returns the newest database state in the archive destination d. If the local replica was built from a
+// Litestream backup, the fingerprints argument identifies that backup. poll then also checks that d still holds
+// the same backup, and not a reinitialized one.
 func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
 	a.began = time.Now()
 	if d.trail == nil {
@@ -79,8 +82,9 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 	return a
 }
 
-// start begins a round: it polls each destination in the background. It skips destinations that have a poll
-// running, or whose answer arrived since the last round.
+// start polls each archive destination in the background. It skips a destination whose previous poll is still
+// running. It also skips one whose previous poll ended the poller's sleep early, because that result is fresh
+// and has not been used yet.
 func (p *poller) start(ctx context.Context, replica restore.Head) {
 	for _, d := range p.all {
 		if d.polling.IsZero() && !d.unused {
@@ -119,8 +123,8 @@ func (p *poller) markOverdue() {
 	}
 }
 
-// await waits for the running polls, at most for the timeout. Once one destination has answered, it stops
-// waiting for those whose previous poll failed or was overdue.
+// await waits up to p.timeout for the running polls of archive destinations. Once one destination has answered,
+// await stops waiting for destinations whose previous poll failed or was overdue.
 func (p *poller) await(ctx context.Context) {
 	defer p.markOverdue()
 	timeout := time.After(p.timeout)
@@ -140,8 +144,9 @@ func (p *poller) await(ctx context.Context) {
 	}
 }
 
-// awaitAll waits for the running polls as a restore does: without a limit until one succeeds, and then at most
-// for grace. It calls onWait once for each destination that is slow to respond.
+// awaitAll waits for the running polls of archive destinations. It waits without a time limit until one poll
+// succeeds, and then gives the others at most the grace period. It calls onWait once for each destination that
+// is slow to respond.
 func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(url string)) {
 	defer p.markOverdue()
 	var late <-chan time.Time
@@ -163,8 +168,8 @@ func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(
 	}
 }
 
-// sleep pauses between two rounds of polls. It returns early if a poll from an earlier round succeeds and
-// shows that its destination has recovered or has a new state.
+// sleep waits for the given delay before the archive destinations are polled again. It returns early if a poll
+// that was still running shows that its destination has recovered or has a new state.
 func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	for wake := time.After(delay); ; {
 		select {
@@ -182,7 +187,7 @@ func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	}
 }
 
-// answers returns the last answer of each destination.
+// answers returns the latest poll result of each archive destination.
 func (p *poller) answers() (all []answer) {
 	for _, d := range p.all {
 		all = append(all, d.answer)

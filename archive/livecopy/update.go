@@ -19,8 +19,9 @@ var (
 	errSmaller   = errors.New("the database is smaller than the changes")
 )
 
-// advance brings the replica to the newest state among the destinations' answers. If the best destination
-// cannot be read, it tries the next. It reports whether the replica has changed.
+// advance updates the replica to the newest state that the latest polls found in any archive destination. If
+// the best destination cannot be read, it tries the next. It reports whether the replica's position has
+// changed.
 func (f *Follower) advance(ctx context.Context, l *live, p *poller) (moved bool) {
 	usable := candidates(p.answers(), l.head())
 	for _, i := range usable {
@@ -33,11 +34,12 @@ func (f *Follower) advance(ctx context.Context, l *live, p *poller) (moved bool)
 		if moved = l.position() != before; d.readErr == nil || moved {
 			break
 		}
-		// Do not retry this destination for as long as the failed attempt took, so that a slow failure leaves
+		// Wait as long as the failed attempt took before retrying this destination, so that slow failures leave
 		// time for the other destinations.
 		d.retryAt = time.Now().Add(time.Since(began))
 	}
-	// A read error is obsolete once the replica no longer needs anything from that destination.
+	// Stop reporting a failed update if the replica no longer needs anything from that destination. No further
+	// update would be attempted that could clear the error.
 	for _, d := range p.all {
 		if r := d.answer.relate(l.head()); d.answer.ok() && (r == behind || r == same && l.matchesPosition()) &&
 			time.Now().After(d.retryAt) {
@@ -61,9 +63,10 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica's content does not match its position. After a crash it may just be ahead, and newer
-	// segments would fix that. Restore in full if there are no newer segments, or if the archive has no
-	// checksum to verify the result.
+	// The replica's content does not match the checksum of its recorded position. After a crash, the file may
+	// simply contain later commits than were recorded. Applying the newer segments then makes content and
+	// position agree again. Download the entire database instead if there are no newer segments, or if the
+	// archive has no checksum to verify the result.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -74,9 +77,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 	return err
 }
 
-// applyFrom downloads the changes after the position at and applies them to the replica. If at is zero, it
-// downloads the entire database; the argument why is the reason to log for that. The argument switching is
-// true if the replica moves to an unrelated history.
+// applyFrom downloads the changes after the given position from d and applies them to the replica. If that
+// position is zero, it downloads the entire database, and logs the why argument as the reason. The switching
+// argument is true if the replica moves to an unrelated history, such as another cluster's.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)
@@ -108,18 +111,19 @@ func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at wa
 	return l.recordHistory(head, switching)
 }
 
-// noteCommit records the commit time of the replica's position. The primary's clock may be ahead, so the time
-// is capped at the start of the poll of d that reported the commit.
+// noteCommit records the commit time of the replica's position. That time comes from the primary's clock, which
+// may be ahead. It is therefore capped at the local time when the latest poll of d started.
 func (f *Follower) noteCommit(at time.Time, d *destination) {
 	if f.committed = at; d.answer.began.Before(at) {
 		f.committed = d.answer.began
 	}
 }
 
-// download plans the update from the position at and fetches its pages.
+// download fetches from d the pages that are needed to update the replica from the given position. It also
+// returns the restore plan that it used.
 //
-// If there are other destinations, download gives up when it makes no progress for d.stallMax. That limit
-// doubles each time, so that a slow connection eventually succeeds.
+// If other archive destinations are configured, download gives up after it has made no progress for d.stallMax.
+// It then doubles that limit, up to [restore.Patience], so that a slow connection eventually succeeds.
 func (f *Follower) download(ctx context.Context, l *live, d *destination, at walstream.Position,
 	why error) (got *fetched, plan *restore.Plan, err error) {
 	alive := func() {}
@@ -160,8 +164,9 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	if err != nil || plan.After == 0 || len(l.history.Fingerprints) == 0 {
 		return got, plan, err
 	}
-	// The Litestream backup may have been started again since the poll. Its segments have no database checksum
-	// that would reveal this, so check once more that it holds the same history.
+	// The Litestream backup may have been deleted and recreated since the poll. Its segments have no database
+	// checksum that would reveal this. So check again that it is still the backup from which the replica was
+	// built.
 	continues, err := d.trail.Continues(ctx, l.history.Fingerprints)
 	if err != nil || !continues {
 		return nil, nil, errors.Join(cmp.Or(err, restore.ErrBegunAnew), got.close())

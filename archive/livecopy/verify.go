@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// scan rebuilds the checksum table from the file, and labels it with the position at. Checkpointing must be
-// stopped.
+// scan rebuilds the table of page checksums by reading the entire replica, and records the given position as
+// the table's position. Background checkpoints must be stopped.
 func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
 	snapshot, err := l.db.Snapshot(ctx, l.replica.Fenced())
 	if err != nil {
@@ -32,7 +32,8 @@ func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
 func (l *live) verify(ctx context.Context) error {
 	l.stopCheckpoints()
 	defer l.startCheckpoints(ctx)
-	// Reset the detection of outside changes, because the scan below covers all changes up to now.
+	// Calling Touched resets the detection of modifications by other processes. That is safe here, because the
+	// scan below covers all modifications so far.
 	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
@@ -54,8 +55,9 @@ func (l *live) verify(ctx context.Context) error {
 }
 
 // checkFile returns an error if the path no longer refers to the open replica. If another process has changed
-// the file or its attributes, checkFile verifies the replica. Even a chmod counts, because checkpoints stay
-// suspended after any such change until the replica is verified.
+// the file or its attributes, checkFile verifies the replica's checksum. Even a chmod triggers this, because
+// changes are detected by the file's ctime. Background checkpoints are postponed after such a change until the
+// replica is verified.
 func (l *live) checkFile(ctx context.Context) error {
 	if l.db == nil {
 		return nil
@@ -71,9 +73,9 @@ func (l *live) checkFile(ctx context.Context) error {
 }
 
 // recognizeMoved decides whether the open file is still the replica that the state directory describes,
-// although its device or inode number has changed. If so, it returns the recorded position. It accepts a file
-// that kept its inode number through a remount, was copied together with the state directory, or has the
-// recorded checksum. For any other file it returns [ErrInTheWay].
+// although its device or inode number has changed. If so, it returns the recorded position. It accepts the file
+// in three cases: the file kept its inode number through a remount, the state directory was copied too, or the
+// file has the recorded checksum. Otherwise, or if no position is recorded, it returns [ErrInTheWay].
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()
 	if at.IsZero() {

@@ -1,11 +1,13 @@
-// Package probe finds the new segments of a large directory by testing their possible names, for stores that
-// cannot list part of a directory. The next segment starts at a known transaction, so only its last transaction
-// has to be guessed. The cost depends on the commit rate and not on the size of the directory, and writers need
-// not cooperate.
+// Package probe finds new archive segments in a large directory without listing it. It guesses their names and
+// tests whether they exist, which is called probing. This helps stores that cannot list part of a directory.
 //
-// A probe that finds nothing proves nothing, because the segment may be longer than any guess. The evidence
-// comes later: segments are published in order, so if a name was absent at some time and exists now, then
-// nothing newer than its predecessor existed at that time.
+// A segment's name consists of its first and last transaction. The next segment starts at a known transaction,
+// so only its last one has to be guessed. The cost depends on the commit rate and not on the size of the
+// directory, and writers need not cooperate.
+//
+// A probe that finds nothing proves nothing, because the next segment may be longer than any guess. The proof
+// comes later. Suppose that a guessed name was missing at time T and exists now. Segments are published in
+// order, so no later segment existed at T either. The reader therefore had every segment at T.
 package probe
 
 import (
@@ -17,13 +19,13 @@ import (
 )
 
 const (
-	// MaxIdle is how long probing continues after the last new segment. Later polls list the directory, which
-	// confirms that nothing was missed.
+	// MaxIdle is how long after the last new segment a reader keeps guessing the names of further segments.
+	// After that time, each poll lists the directory instead, which confirms that no segment was missed.
 	MaxIdle = 10 * time.Second
 	// maxSteps limits the number of consecutive segments that one poll looks for.
 	maxSteps = 100
-	// entriesPerGuess is the approximate number of directory entries that cost as much to list as one name costs
-	// to test.
+	// entriesPerGuess estimates the cost of testing whether one guessed file name exists. The test costs about
+	// as much as listing this many directory entries.
 	entriesPerGuess = 4
 )
 
@@ -35,37 +37,43 @@ type Dir interface {
 	Existing(keys []string) ([]store.Object, error)
 }
 
-// Request describes the listing that a store may replace by probing.
+// Request describes a directory in which a reader looks for new segments. It lets a store guess the segments'
+// keys instead of listing the directory.
 type Request struct {
 	Prefix  string // the directory, with a trailing "/"
-	Last    string // key of the newest known segment
-	Guesses int    // number of keys that Next returns
+	Last    string // key of the newest segment that the reader has seen
+	Guesses int    // number of guesses at the next segment's key that each call of the Next field returns
 	// Next returns the likely keys of the segment that follows the given one, in ascending order.
 	Next func(key string) []string
 }
 
-// Tail holds the probing state of one reader. The zero value is ready to use. It is not safe for concurrent use.
+// Tail holds the state of one reader that polls a directory for new segments by guessing their names. The zero
+// value is ready to use. It is not safe for concurrent use.
 type Tail struct {
 	request Request
-	probed  bool // Find has answered the current poll, so the directory was not listed
+	probed  bool // the current poll was answered by guessing keys, without listing the directory
 
 	grew     time.Time // when a poll last found a new segment
-	complete time.Time // all segments that existed at this time have been returned
-	modified time.Time // the directory's modification time at the last known change; a different time means a new change
-	missed   []string  // keys that the last probe did not find
-	missedAt time.Time // start of that probe
+	complete time.Time // the reader has seen every segment that existed at this time
+	// modified is the directory's modification time when Find last found a new segment or noticed a change. A
+	// different time means that the directory has changed again.
+	modified time.Time
+	missed   []string  // the guessed segment keys of the last existence check that found nothing
+	missedAt time.Time // start time of the last existence check that found none of the guessed segment keys
 }
 
 type contextKey struct{}
 
-// Allow returns a context that lets a store answer the listing r by calling [Tail.Find]. A context is used
-// instead of an optional interface, because it also reaches a store that is wrapped by other stores.
+// Allow returns a context that lets a store skip listing the directory r.Prefix. The store may call [Tail.Find]
+// instead, which guesses the keys of new segments. A context is used rather than an optional interface, because
+// it also reaches a store that is wrapped by other stores.
 func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	t.request = r
 	return context.WithValue(ctx, contextKey{}, t)
 }
 
-// From returns the Tail that ctx allows for a listing of prefix, or nil.
+// From returns the Tail that [Tail.Allow] attached to ctx for the directory prefix, or nil if there is none. A
+// store can use the Tail to find new segments without listing the directory.
 func From(ctx context.Context, prefix string) *Tail {
 	if t, ok := ctx.Value(contextKey{}).(*Tail); ok && t.request.Prefix == prefix {
 		return t
@@ -73,8 +81,9 @@ func From(ctx context.Context, prefix string) *Tail {
 	return nil
 }
 
-// Find returns the newest known segment and the successors that it finds in d, which has about the given number
-// of entries. If ok is false, the store must list the directory instead.
+// Find looks for new segments in d by guessing their keys. It returns the newest segment that the reader has
+// already seen, followed by the new ones. The entries argument is the approximate number of files in d. If ok
+// is false and err is nil, the store must list the directory instead.
 func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err error) {
 	if time.Since(t.grew) >= MaxIdle || t.request.Guesses > entries/entriesPerGuess {
 		return nil, false, nil
@@ -106,7 +115,8 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The directory changed although no guess matched. A longer segment may have appeared, so list it.
+		// The directory has changed, but none of the guessed keys exists. A new segment may have more
+		// transactions than any guess allowed for, so make the store list the directory.
 		t.modified = before
 		return nil, false, nil
 	}
@@ -114,9 +124,9 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 	return found, true, nil
 }
 
-// Finish ends a poll that started at began, and returns the time up to which the reader has seen every segment.
-// grew reports whether the poll found a newer state. listed reports whether the reader discarded the result of
-// Find.
+// Finish ends one poll of the directory, and returns the time up to which the reader has seen every segment.
+// The began argument is the poll's start time. Set grew if the poll found new transactions. Set listed if the
+// reader fell back to a full listing, even though [Tail.Find] may have succeeded.
 func (t *Tail) Finish(began time.Time, grew, listed bool) (complete time.Time) {
 	if grew {
 		t.grew = time.Now()

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// fakeDir holds segments whose keys are their last TXIDs. Its time has a resolution of one second.
+// fakeDir is a directory of segments whose keys are their last TXIDs. Its modification time has a resolution of
+// one second.
 type fakeDir struct {
 	ends      []int
 	published []time.Time
@@ -36,8 +37,9 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 	return nil, nil
 }
 
-// A reader never claims to be complete as of a time at which it lacked a segment, even if the segment is too
-// long to guess and leaves the directory's time unchanged. It finds every segment soon.
+// When Finish reports that the reader has seen every segment up to some time, no earlier segment may be
+// missing. This must hold even if a new segment's key is not among the guessed ones and the directory's
+// modification time stays the same. The reported time must also stay within about MaxIdle of the present.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guesses, seed, polls = 8, 1, 2000
@@ -51,11 +53,11 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 			return keys
 		}
 		var tail probe.Tail
-		known, listings, hidden := 0, 0, 0 // known is an index in d.ends
+		known, listings, hidden := 0, 0, 0 // known is the index in d.ends of the newest segment found so far
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
 				for range 1 + rng.IntN(2) {
-					d.add(1 + rng.IntN(guesses+1)) // sometimes too long
+					d.add(1 + rng.IntN(guesses+1)) // the segment is sometimes longer than any guess, so only a listing finds it
 				}
 			}
 			time.Sleep(200 * time.Millisecond)
