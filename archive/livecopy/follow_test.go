@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// A replica keeps up across new segments, failovers, gaps and timeline changes. Only gaps and timeline
-// changes need a full restore.
+// A replica keeps up with new segments, failovers, gaps in the archive, and a new epoch that discards commits
+// the replica already has. Only the last two cases need a full restore.
 func TestFollow(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -27,7 +27,7 @@ func TestFollow(t *testing.T) {
 	for _, tt := range []struct {
 		what string
 		do   func()
-		anew int // cumulative number of full restores
+		anew int // expected number of full restores since the start of the test
 	}{
 		{"segments", func() { w.step(); w.step() }, 0},
 		{"a segment of several transactions", func() { w.commit(5); w.archive(layout.LevelRaw, len(w.timeline)-4) }, 0},
@@ -57,8 +57,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// A restarted follower catches up from merged segments, and does a full restore only if those are missing
-// too.
+// A restarted follower catches up from a merged segment if the original segments were deleted while it was
+// stopped. It does a full restore only if no segment holds a transaction that it needs.
 func TestFollowAfterAbsence(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -66,7 +66,7 @@ func TestFollowAfterAbsence(t *testing.T) {
 	f := follow(t, path, w.places()...)
 	f.waitForNewest(w)
 	must(t, f.end())
-	for range 4 { // transactions 3 to 6
+	for range 4 { // commit and archive transactions 3 to 6
 		w.step()
 	}
 	w.archive(layout.Level30s, 2, 5) // This merged segment overlaps the replica, which is already at transaction 2.
@@ -118,7 +118,8 @@ func TestFollowLitestream(t *testing.T) {
 	w.equals(path)
 }
 
-// If the page size changes, the replica's file is replaced and open connections get an error.
+// If the database's page size changes, the follower replaces the replica's file. Connections to the old file
+// get an error.
 func TestFollowPageSize(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -185,7 +186,7 @@ func TestFollowFaults(t *testing.T) {
 	st.Corrupt(key, []byte(strings.Repeat("x", 500)))
 	st.Inject()
 	fails(key)
-	w.archive(layout.Level30s, first) // an intact segment with the same transactions
+	w.archive(layout.Level30s, first) // archive an intact segment with the same transactions as the corrupt one
 	w.step()
 	f.waitForNewest(w)
 	if s := f.Status(); s.Anew != 0 {
@@ -193,7 +194,7 @@ func TestFollowFaults(t *testing.T) {
 	}
 }
 
-// A follower can switch between two destinations, and needs only one of them to be reachable.
+// A follower can switch between two archive destinations, and needs only one of them to be reachable.
 func TestFollowTwoPlaces(t *testing.T) {
 	one, two := store.NewMemory(nil), store.NewMemory(nil)
 	w := newWorld(t, one)
@@ -254,8 +255,8 @@ func TestPromote(t *testing.T) {
 	}
 }
 
-// Run rejects an unrelated database, a replica that another follower maintains, and a former replica that
-// was made writable.
+// Run refuses to use three kinds of file as its replica: an unrelated database, a replica that another follower
+// maintains, and a former replica that was made writable. Run also fails if the archive denies access.
 func TestFollowRefuses(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	dir := t.TempDir()
@@ -297,7 +298,7 @@ func TestFollowRefuses(t *testing.T) {
 	}
 }
 
-// Run fails with ErrReplaced if the replica's file is removed, and a new Run recreates it.
+// Run fails with ErrReplaced if the replica's file is removed. A new follower then recreates the file.
 func TestFollowReplaced(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")

@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// hang makes every request to a store block.
+// hang is an injected fault that makes every request to a store block.
 var hang = store.Fault{Delay: time.Hour}
 
 // waitFor waits until the status satisfies a condition, and returns that status.
@@ -37,20 +37,23 @@ func (f *following) waitFor(what string, holds func(Status) bool) Status {
 	}
 }
 
-// waitForError waits until destination i reports the error.
+// waitForError waits until the follower's status shows the wanted error for the archive destination with index
+// i.
 func (f *following) waitForError(i int, want error) Status {
 	f.t.Helper()
 	return f.waitFor(want.Error(), func(s Status) bool { return errors.Is(s.Places[i].Err, want) })
 }
 
-// waitForCurrent waits until the replica is confirmed to be current as of now.
+// waitForCurrent waits until the follower confirms that its replica has every commit that was archived before
+// this call.
 func (f *following) waitForCurrent() Status {
 	f.t.Helper()
 	now := time.Now()
 	return f.waitFor("freshness", func(s Status) bool { return s.Current.After(now) })
 }
 
-// afterRounds returns the status after it has been published several more times.
+// afterRounds waits until the follower has updated its status five more times, and returns the latest status.
+// The follower updates its status after each poll of the archive.
 func (f *following) afterRounds() Status {
 	for range 5 {
 		<-f.Changed()
@@ -58,7 +61,8 @@ func (f *following) afterRounds() Status {
 	return f.Status()
 }
 
-// fork returns a world with the same history so far, and its own copy of the database and the archive.
+// fork copies the simulated database and its archive, so that the two histories can diverge. It returns the
+// copy and the store that holds the copied archive.
 func (w *world) fork() (*world, *store.Memory) {
 	w.t.Helper()
 	other, st := *w, store.NewMemory(nil)
@@ -75,7 +79,8 @@ func (w *world) fork() (*world, *store.Memory) {
 	return &other, st
 }
 
-// replicaOf returns the path of a closed replica at the world's newest state.
+// replicaOf runs a follower until its replica has the newest commit of the simulated database w. It then stops
+// the follower and returns the replica's path.
 func replicaOf(t *testing.T, w *world, places ...Place) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -95,8 +100,9 @@ func promote(t *testing.T, path string, places ...Place) (string, error) {
 	return log.String(), err
 }
 
-// A replica that is pointed at a new cluster's archive follows it, although its epoch and TXID are lower. It
-// does not return to the old cluster while the new archive is unreachable.
+// A follower that is pointed at a new cluster's archive follows that archive, even though the archive's epoch
+// and TXID are lower than the replica's. Afterward, the follower does not return to the old cluster's archive,
+// even if the new one is unreachable.
 func TestFollowAfterTakeover(t *testing.T) {
 	old := newWorld(t, store.NewMemory(nil))
 	old.begin(3, 1)
@@ -122,8 +128,9 @@ func TestFollowAfterTakeover(t *testing.T) {
 	}
 }
 
-// Of two histories, the replica follows the one with the higher epoch. It stays there when only the abandoned
-// one is reachable, even after a restart, and even if the new epoch has no commit yet.
+// If two archive destinations hold diverging histories, the replica follows the history with the higher epoch,
+// even if that epoch has no commit yet. A restarted follower does not switch back when it can reach only the
+// destination with the lower epoch.
 func TestFollowTwoHistories(t *testing.T) {
 	for _, commits := range []int{0, 1} {
 		abandoned := newWorld(t, store.NewMemory(nil))
@@ -200,9 +207,11 @@ func TestFollowLitestreamReinitialized(t *testing.T) {
 	w.equals(path)
 }
 
-// One destination is stale and the other stops responding. The stale one must not make the replica count as
-// current. When the stale one hangs instead, new commits must still arrive from the other, and Promote must
-// succeed with a warning.
+// A follower with two archive destinations copes when one stops responding. In this test, one destination is
+// stale and the other is up to date.
+//   - While the up-to-date destination does not respond, the follower must not report its replica as current.
+//   - While the stale destination does not respond, new commits must still arrive. Promoting the replica to a
+//     writable database must succeed, with a warning.
 func TestFollowSilentDestination(t *testing.T) {
 	live := store.NewMemory(nil)
 	w := newWorld(t, live)
@@ -239,7 +248,8 @@ func TestFollowSilentDestination(t *testing.T) {
 	w.equals(f.path)
 }
 
-// If a destination answers polls but its downloads hang, the replica uses the other one.
+// If one archive destination responds to polls but its downloads hang, the follower downloads from the other
+// destination.
 func TestFollowStalledDownload(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	w.step()
@@ -270,7 +280,7 @@ func TestFollowUnmounted(t *testing.T) {
 	f.waitForCurrent()
 }
 
-// A follower that starts before the first snapshot waits for it.
+// A follower that starts before the archive has a snapshot waits for the first snapshot.
 func TestFollowWaitsForSnapshot(t *testing.T) {
 	w := newApplication(t, store.NewMemory(nil))
 	f := follow(t, filepath.Join(t.TempDir(), "copy.db"), w.places()...)

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// TestMain runs a follower instead of the tests if FOLLOW_TEST_COPY is set. The kill tests use this for
-// their child process.
+// TestMain runs a follower instead of the tests if the environment variable FOLLOW_TEST_COPY is set. Tests that
+// kill a follower use this to run it in a child process.
 func TestMain(m *testing.M) {
 	if path := os.Getenv("FOLLOW_TEST_COPY"); path != "" {
 		st, err := dir.New(os.Getenv("FOLLOW_TEST_ARCHIVE"), nil)
@@ -31,8 +31,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// A reader never sees a torn or an earlier state, however often the follower is killed. A new follower
-// resumes from the files left behind and reaches the newest state.
+// However often the follower process is killed, a reader of the replica never sees a partial transaction or
+// goes back to an earlier commit. A new follower resumes from the files left behind and reaches the newest
+// commit.
 func TestFollowKilled(t *testing.T) {
 	if testing.Short() {
 		t.Skip("kills a process repeatedly")
@@ -61,7 +62,7 @@ func TestFollowKilled(t *testing.T) {
 			switch at := len(w.timeline); w.rng.IntN(12) {
 			case 0:
 				w.begin(w.epoch+1, at)
-			case 1: // Skip the segments of two commits and archive only a snapshot.
+			case 1: // Leave a gap in the archive: commit twice, but upload only a snapshot of the result.
 				w.commit(2)
 				w.snapshot()
 			case 2:
@@ -81,7 +82,8 @@ func TestFollowKilled(t *testing.T) {
 	}
 	last := follow(t, path, w.places()...)
 	last.waitForNewest(w)
-	// Stop the reader first. It would keep the last pages in the WAL, and the test compares only the main file.
+	// Stop the goroutine that reads the replica before stopping the follower. Its reads could block the final
+	// checkpoint, and the comparison below looks only at the database file, not the WAL.
 	endReading()
 	must(t, last.end())
 	w.equals(path)
@@ -96,8 +98,9 @@ func startFollowerProcess(t *testing.T, path, archive string) *exec.Cmd {
 	return cmd
 }
 
-// A follower applies commits and is killed before it records its position. The cluster then loses those
-// commits. After a restart, the replica must not contain them.
+// A replica drops commits that the cluster has lost, even if it has no record of applying them. The follower
+// applies commits and is killed before it records its position. A failover then discards those commits, and the
+// follower restarts.
 func TestFollowKilledBeforeALoss(t *testing.T) {
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)
@@ -108,7 +111,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	first.waitForNewest(w)
 	must(t, first.end())
 	w.step()
-	// No later commit changes this table's page, so the lost row would survive an incremental update.
+	// Insert a row that the cluster will lose in a failover. No later commit changes this table's page, so the
+	// row would wrongly remain in the replica if the follower only applied newer segments.
 	w.commit(1, "INSERT INTO note VALUES('lost')")
 	w.archive(layout.LevelRaw, 3)
 	cmd := startFollowerProcess(t, path, archive)
@@ -125,8 +129,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	w.equals(path)
 }
 
-// After a follower is killed, only an outdated destination is reachable. The replica must not go back to
-// that destination's state.
+// A replica never goes back to an older commit, even if its follower is killed and then restarted with only an
+// outdated archive destination.
 func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	archive, old := t.TempDir(), t.TempDir()
 	st, err := dir.New(archive, nil)
@@ -159,8 +163,8 @@ func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	follow(t, path, placeOf(behind), placeOf(st)).waitForNewest(w)
 }
 
-// readUntilStopped reads the replica in a loop, reconnecting every 50 reads, and fails the test on a torn
-// or an earlier state.
+// readUntilStopped reads the replica in a loop, reconnecting every 50 reads. It fails the test if a read fails,
+// sees a partial transaction, or sees an earlier commit than the previous read.
 func readUntilStopped(t *testing.T, path string, stop <-chan struct{}) {
 	newest, reads := 0, 0
 	for {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// A replica written by an older lsnode (Git commit 2903114), which had no history file, resumes without a
-// full restore. The fixture's archive is one transaction ahead of the replica.
+// A replica written by an older lsnode (Git commit 2903114) resumes without a full restore, although that
+// version did not write history.json. The fixture's archive is one transaction ahead of the replica.
 func TestFollowReleasedState(t *testing.T) {
 	root := t.TempDir()
 	must(t, os.CopyFS(root, os.DirFS("testdata/2903114")))

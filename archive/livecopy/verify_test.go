@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// copyReplica copies a replica with its state directory, as "cp -a" does, and returns the new path.
+// copyReplica copies a replica and the follower's state directory beside it to a temporary directory. It
+// returns the path of the copied replica.
 func copyReplica(t *testing.T, path string) string {
 	t.Helper()
 	to := t.TempDir()
@@ -21,8 +22,9 @@ func copyReplica(t *testing.T, path string) string {
 	return filepath.Join(to, filepath.Base(path))
 }
 
-// A replica that was copied with its state directory resumes, even if its follower was not stopped first.
-// Another replica that is put in its place is rejected and left unchanged.
+// A replica that was copied together with its state directory can resume, even if its follower was running
+// during the copy. If the replica's file is replaced with a replica of another database, the follower rejects
+// that file and leaves it unchanged.
 func TestFollowMoved(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := copyReplica(t, replicaOf(t, w, w.places()...))
@@ -32,7 +34,7 @@ func TestFollowMoved(t *testing.T) {
 	if s := f.waitForCurrent(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
-	unclean := copyReplica(t, path) // The follower is still running, so this copy's content is ahead of its recorded position.
+	unclean := copyReplica(t, path) // The follower is still running, so this copy's content may be ahead of its recorded position.
 	must(t, f.end())
 	w.step()
 	follow(t, unclean, w.places()...).waitForNewest(w)
@@ -50,7 +52,8 @@ func TestFollowMoved(t *testing.T) {
 	other.equals(path)
 }
 
-// Checkpoints continue after a chmod.
+// The follower keeps checkpointing the replica's WAL after a chmod of the replica's file. A chmod looks like a
+// change by another process, which suspends checkpoints until the follower has verified the replica.
 func TestFollowAfterChmod(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for two idle checkpoints")
@@ -63,7 +66,8 @@ func TestFollowAfterChmod(t *testing.T) {
 		w.commit(1, "INSERT INTO note VALUES('"+text+"')")
 		w.archive(0, len(w.timeline))
 		f.waitForNewest(w)
-		// Read the file in another process, because closing it here would release this process's SQLite locks.
+		// Wait until a checkpoint has written the text to the database file. Read the file with grep, because
+		// opening and closing it in this process would release the process's SQLite locks.
 		for late := time.Now().Add(30 * time.Second); exec.Command("grep", "-q", text, path).Run() != nil; {
 			if time.Now().After(late) {
 				t.Fatalf("%q is not checkpointed", text)
@@ -74,8 +78,8 @@ func TestFollowAfterChmod(t *testing.T) {
 	}
 }
 
-// Promote detects corruption that changed neither the file's size nor its modification time. It repairs the
-// replica, or fails if the archive is unreachable.
+// Promote detects a corrupt replica even if the file's size and modification time are unchanged. It repairs the
+// replica from the archive, or fails if it cannot download the segments.
 func TestPromoteVerifies(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newWorld(t, st)

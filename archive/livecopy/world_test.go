@@ -25,8 +25,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// world simulates an application's database and its archive. Commit n sets every row of the table to n, so
-// that a reader can detect a torn state.
+// world simulates an application's database and its archive. Commit number n writes n to every row of a table,
+// so a reader that sees different values has seen a partial transaction.
 type world struct {
 	t        testing.TB
 	st       store.Store
@@ -34,12 +34,12 @@ type world struct {
 	rng      *rand.Rand
 	pageSize int
 	cluster  string
-	n        int             // number of commits made so far, including those discarded by begin
+	n        int             // number of commits made so far, including those that a simulated failover has discarded
 	timeline []commit        // transaction i+1 is timeline[i]
-	epoch    walstream.Epoch // current epoch; 0 makes the world write a Litestream replica
+	epoch    walstream.Epoch // current epoch; if 0, segments are archived in Litestream's layout instead of lsnode's
 }
 
-// commit is one transaction and the database file after it.
+// commit holds one transaction and the contents of the database file after that transaction.
 type commit struct {
 	walstream.Txn
 	file []byte
@@ -54,15 +54,15 @@ func newWorld(t testing.TB, st store.Store) *world {
 	return w
 }
 
-// newApplication returns a world without any commits or archived objects.
+// newApplication returns a simulated database that has no commits and has archived nothing yet.
 func newApplication(t testing.TB, st store.Store) *world {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	return &world{t: t, st: st, path: filepath.Join(t.TempDir(), "source.db"), rng: rand.New(rand.NewPCG(seed, 0)), pageSize: 4096, cluster: "test"}
 }
 
-// begin starts a new epoch that continues after the transaction numbered branch, and discards later
-// transactions. If branch is 0, the epoch has no parent and nothing is discarded.
+// begin simulates the start of a new epoch. The branch argument is the TXID after which the epoch starts, and
+// later transactions are discarded. If branch is 0, the epoch has no parent and nothing is discarded.
 func (w *world) begin(epoch walstream.Epoch, branch int) {
 	w.t.Helper()
 	m := layout.Epoch{Version: layout.Version, Cluster: w.cluster, Database: "app", Epoch: epoch, Node: "n", Created: time.Now(), PageSize: uint32(w.pageSize)}
@@ -87,7 +87,8 @@ func (w *world) folder(epoch walstream.Epoch) layout.Folder {
 	return layout.EpochFolder("app", epoch, w.st.Directory())
 }
 
-// commit commits count transactions without archiving them. Each also runs the statements in more.
+// commit commits count transactions without archiving them. Each transaction also runs the extra SQL
+// statements, if any are given.
 func (w *world) commit(count int, more ...string) {
 	w.t.Helper()
 	for range count {
@@ -105,7 +106,8 @@ func (w *world) commit(count int, more ...string) {
 	}
 }
 
-// captureTxn records the changes to the database file as a transaction.
+// captureTxn compares the database file with its state after the previous commit, and appends the changed pages
+// to the timeline as a new transaction.
 func (w *world) captureTxn() {
 	w.t.Helper()
 	file, err := os.ReadFile(w.path)
@@ -162,7 +164,7 @@ func (w *world) step() {
 	w.archive(layout.LevelRaw, len(w.timeline))
 }
 
-// snapshot archives a snapshot of the newest state.
+// snapshot archives a snapshot of the database at its newest commit.
 func (w *world) snapshot() {
 	w.t.Helper()
 	c := w.timeline[len(w.timeline)-1]
@@ -191,20 +193,20 @@ func (w *world) put(level layout.Level, f *ltxfile.File) {
 	must(w.t, w.st.Put(w.t.Context(), key, f, meta))
 }
 
-// remove deletes a segment, as retention or an accident would.
+// remove deletes a segment from the archive, to simulate expiry or accidental loss.
 func (w *world) remove(epoch walstream.Epoch, level layout.Level, from, to int) {
 	w.t.Helper()
 	must(w.t, w.st.Delete(w.t.Context(), w.folder(epoch).Key(layout.Segment{Level: level, Min: walstream.TXID(from), Max: walstream.TXID(to)})))
 }
 
-// places returns the world's store as the only destination.
+// places returns a list of archive destinations that contains only the test's store.
 func (w *world) places() []Place { return []Place{placeOf(w.st)} }
 
 func placeOf(st store.Store) Place {
 	return Place{URL: st.URL(), Open: func(context.Context) (*restore.Source, error) { return restore.NewSource(st, "app"), nil }}
 }
 
-// following is a running Follower.
+// following wraps a Follower that a test runs in a background goroutine.
 type following struct {
 	*Follower
 	t    testing.TB
@@ -212,7 +214,8 @@ type following struct {
 	end  func() error // stops the follower cleanly
 }
 
-// testTimeout replaces the timeouts for unresponsive destinations.
+// testTimeout is how long a follower in these tests waits for an unresponsive archive destination. It replaces
+// the longer default timeouts.
 const testTimeout = 500 * time.Millisecond
 
 // follow starts a follower with its replica at path.
@@ -235,8 +238,8 @@ func follow(t testing.TB, path string, places ...Place) *following {
 	return x
 }
 
-// waitForNewest waits until the replica is at the world's newest position, and checks that readers see that
-// commit.
+// waitForNewest waits until the replica has the newest commit of the simulated database w. It then checks that
+// a new connection to the replica sees that commit.
 func (f *following) waitForNewest(w *world) {
 	f.t.Helper()
 	newest := w.timeline[len(w.timeline)-1]
@@ -257,8 +260,8 @@ func (f *following) waitForNewest(w *world) {
 	}
 }
 
-// equals checks that a closed replica's file is identical to the newest state, except for the header bytes
-// that make it read-only.
+// equals checks that the replica's file at path is identical to the source database after its newest commit. It
+// ignores the read-only flag in the database header. The follower must be stopped first.
 func (w *world) equals(path string) {
 	w.t.Helper()
 	got, err := os.ReadFile(path)
@@ -273,7 +276,8 @@ type inMemory []byte
 
 func (b inMemory) WriteAt(p []byte, off int64) (int, error) { return copy(b[off:], p), nil }
 
-// read returns the number of the commit that db sees, or an error if the state is torn.
+// read returns the number of the test commit that db sees. It returns an error if db sees a partial transaction
+// or fails the integrity check.
 func read(db *sql.DB) (n int, err error) {
 	var low, high int
 	var check string
@@ -289,7 +293,7 @@ func read(db *sql.DB) (n int, err error) {
 	return high, err
 }
 
-// visibleCommit returns the number of the commit that a new connection sees.
+// visibleCommit returns the number of the test commit that a new connection to the database at path sees.
 func visibleCommit(t testing.TB, path string) int {
 	t.Helper()
 	db := reader(t, path)

@@ -23,25 +23,28 @@ const collectInMemory = 16 << 20
 // ErrPageSize means that pages of different sizes were added to one file.
 var ErrPageSize = errors.New("page size has changed")
 
-// Collector merges consecutive transactions or LTX files into one file that has the newest version of each
-// page. It collects pages in memory (the batch). When the batch is full, its pages are written in order to
-// an unnamed temporary file (a run). It is not safe for concurrent use, and the caller must close it.
+// Collector merges consecutive transactions or LTX files into one LTX file that has the newest version of each
+// page. It collects pages in memory. When they reach collectInMemory bytes, it moves them to an unnamed
+// temporary file, sorted by page number. [Collector.Build] then merges all collected pages, optionally on top
+// of an existing snapshot.
 //
-//	Add, Add, … ─▶ batch ─▶ runs ─┬─▶ Build ─▶ File
-//	                     snapshot ┘
+// A Collector is not safe for concurrent use, and the caller must close it.
 type Collector struct {
 	dir      string
 	pageSize uint32
 	commit   uint32 // Database size in pages after the last added transaction or file.
-	// The smallest size, in pages, that the database has had so far. Build ignores pages of its base snapshot
-	// above this number, because they were truncated.
+	// minCommit is the smallest database size, in pages, after any of the added transactions or files. When the
+	// collected pages are merged with an older snapshot, the snapshot's pages above this number are ignored,
+	// because the database has truncated them.
 	minCommit uint32
 	steps     int
 
-	batch  map[uint32][]byte // The pages held in memory, by page number. Their bytes are stored in blocks.
+	// batch holds the pages that are in memory, by page number. Each value is a slice of one of the buffers in
+	// the blocks field.
+	batch  map[uint32][]byte
 	blocks []*block
-	free   []byte // unused part of the last block
-	held   int    // bytes of page data allocated for batch
+	free   []byte // unused part of the most recently allocated memory block
+	held   int    // bytes of page data currently held in memory
 	spool  *Spool
 	runs   []run // the sorted sequences of pages in the temporary file, oldest first
 	total  int64
@@ -51,15 +54,15 @@ type Collector struct {
 // ascending order, each preceded by its 4-byte page number.
 type run struct {
 	start, end int64
-	last       uint32 // highest page number
+	last       uint32 // highest page number in this sequence of pages
 	limit      uint32 // Pages above this number are obsolete because the database later shrank.
 }
 
-// block is a unit of memory for page images.
+// block is a buffer that holds the contents of several pages for a Collector.
 type block [256 << 10]byte
 
-// blockPool recycles blocks between collectors. The archiver creates a collector about every second, and
-// allocating new memory each time would cost more than copying the pages.
+// blockPool recycles page buffers between collectors. The archiver creates a collector for every segment that
+// it uploads, and allocating new memory each time would cost more than copying the pages.
 var blockPool = sync.Pool{New: func() any { return new(block) }}
 
 // NewCollector returns an empty collector that creates its temporary file, if it needs one, in dir.
@@ -77,7 +80,7 @@ func (c *Collector) Close() error {
 	return c.spool.Close()
 }
 
-// resetBatch discards the pages held in memory and returns their blocks to blockPool.
+// resetBatch discards the pages held in memory and returns their buffers to blockPool.
 func (c *Collector) resetBatch() {
 	clear(c.batch)
 	for _, b := range c.blocks {
@@ -122,8 +125,9 @@ func (c *Collector) AddFile(r *Reader) error {
 	}
 }
 
-// begin starts adding a transaction or file. The argument commit is the database's size in pages
-// afterwards. If the database shrinks, collected pages beyond the new size are dropped.
+// begin prepares the collector for the pages of the next transaction or file. The commit argument is the
+// database's size in pages after that transaction or file. If the database shrinks, collected pages beyond the
+// new size are dropped.
 func (c *Collector) begin(pageSize, commit uint32) error {
 	if c.steps > 0 && pageSize != c.pageSize {
 		return fmt.Errorf("collect pages: %w, from %d to %d", ErrPageSize, c.pageSize, pageSize)
@@ -165,8 +169,9 @@ func (c *Collector) put(no uint32, data []byte) error {
 }
 
 // flush moves the pages in memory to the temporary file, in ascending order. They normally start a new run (a
-// sorted sequence of pages). If they all come after the pages of the last run, as within one large
-// transaction, they extend that run instead, unless the database has shrunk since.
+// sorted sequence of pages). If their numbers are all higher than those in the previous run, as in one large
+// transaction, they extend that run instead. A run is not extended if the database has shrunk since the run was
+// written.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()
@@ -194,9 +199,9 @@ func (c *Collector) flush() error {
 	return nil
 }
 
-// Build writes the merged file. If base is not nil, Build reads that snapshot to its end, applies the
-// collected pages and produces a new snapshot. h provides the file's TXID range and time, and Build sets
-// PageSize and Commit.
+// Build writes the collected pages to a new LTX file. If base is not nil, Build reads that snapshot to its end
+// and applies the collected pages on top, so the result is a new snapshot. The header h provides the file's
+// TXID range and time; Build fills in PageSize and Commit.
 func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File, err error) {
 	if base != nil {
 		if err := c.setBase(base.Header()); err != nil {
@@ -214,8 +219,8 @@ func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File,
 	return w.finish()
 }
 
-// setBase checks that the base snapshot has the page size of the collected pages. If nothing has been
-// added, it adopts the snapshot's page size and page count.
+// setBase checks that the snapshot with header h has the same page size as the collected pages. If nothing has
+// been added to the collector, it adopts the snapshot's page size and page count.
 func (c *Collector) setBase(h Header) error {
 	switch {
 	case c.steps == 0:
@@ -226,8 +231,8 @@ func (c *Collector) setBase(h Header) error {
 	return nil
 }
 
-// merge calls emit with the newest version of each page, in ascending page order. It is a k-way merge of
-// the base snapshot, the runs in the temporary file and the pages in memory.
+// merge calls emit with the newest version of each page, in ascending page order. It is a k-way merge of the
+// base snapshot (if any), the sorted page sequences in the temporary file, and the pages in memory.
 func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32, data []byte) error) error {
 	var all cursors
 	add := func(limit uint32, next func(dst []byte) (uint32, error)) error {
@@ -273,7 +278,8 @@ func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32
 	return nil
 }
 
-// readRun returns a function that reads the next page of a run, or returns io.EOF.
+// readRun returns an iterator over r, a sorted sequence of pages in the temporary file. Each call copies one
+// page into its argument and returns the page number, or io.EOF at the end.
 func (c *Collector) readRun(r run) func([]byte) (uint32, error) {
 	in := io.NewSectionReader(c.spool, r.start, r.end-r.start)
 	record := make([]byte, 4+c.pageSize)
@@ -286,8 +292,8 @@ func (c *Collector) readRun(r run) func([]byte) (uint32, error) {
 	}
 }
 
-// readBatch returns a function that reads the next page held in memory, in ascending order, or returns
-// io.EOF.
+// readBatch returns an iterator over the pages held in memory, in ascending order. Each call copies one page
+// into its argument and returns the page number, or io.EOF at the end.
 func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	pages := slices.Sorted(maps.Keys(c.batch))
 	return func(dst []byte) (uint32, error) {
@@ -301,9 +307,11 @@ func (c *Collector) readBatch() func([]byte) (uint32, error) {
 	}
 }
 
-// cursor reads one input of Collector.merge and holds that input's current page.
+// cursor iterates over one sorted source of pages during a merge, and holds that source's current page.
 type cursor struct {
-	age   int // Lower for newer inputs. If several inputs have a page, the one with the lowest age supplies it.
+	// age orders the inputs of a merge: newer inputs have lower values. If several inputs have the same page,
+	// the merge uses the newest.
+	age   int
 	limit uint32
 	no    uint32
 	data  []byte
@@ -328,7 +336,8 @@ func (c *cursor) step() (bool, error) {
 	}
 }
 
-// cursors is a heap ordered by page number, and then from newest to oldest.
+// cursors is a heap of merge inputs, ordered by their current page number. For the same page, the newest input
+// comes first.
 type cursors []*cursor
 
 func (h cursors) Len() int { return len(h) }

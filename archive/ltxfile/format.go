@@ -17,9 +17,9 @@ import (
 var (
 	// ErrNotLTX means that the file does not start with the LTX magic.
 	ErrNotLTX = errors.New("not an LTX file")
-	// ErrVersion means that the file has an unknown format version or unknown flags.
+	// ErrVersion means that the file's header has an unknown format version or unknown flags.
 	ErrVersion = errors.New("unsupported LTX file version")
-	// ErrTruncated means that the file ends prematurely.
+	// ErrTruncated means that the file ends prematurely. A damaged length field can cause the same error.
 	ErrTruncated = errors.New("LTX file is truncated")
 	// ErrCorrupt means that the file's structure or checksum is invalid.
 	ErrCorrupt = errors.New("LTX file is damaged")
@@ -47,12 +47,12 @@ const (
 
 // Header is the header of an LTX file, which covers transactions Min to Max. It is comparable.
 type Header struct {
-	PageSize uint32 // bytes
-	Commit   uint32 // size of the database after Max, in pages
+	PageSize uint32 // size of a database page, in bytes
+	Commit   uint32 // size of the database in pages, after the file's last transaction
 	Min, Max walstream.TXID
-	Time     time.Time // commit time of Max, with millisecond precision
-	// Checksums reports whether the file contains database checksums. Files written by lsnode and Litestream do
-	// not.
+	Time     time.Time // commit time of the file's last transaction, stored with millisecond precision
+	// Checksums reports whether the file records the database's checksum before and after its transactions. The
+	// LTX format makes these optional, and lsnode and Litestream omit them.
 	Checksums bool
 }
 
@@ -85,15 +85,16 @@ func ParseHeader(b []byte) (Header, error) {
 	return h, nil
 }
 
-// allowsPage reports whether page no may follow page prev in a file with this header.
+// allowsPage reports whether the page number no is valid as the next page of a file with this header. It must
+// be greater than prev, within the database's size, and not SQLite's lock-byte page.
 func (h Header) allowsPage(no, prev uint32) bool {
 	return no > prev && no <= h.Commit && no != sqlitefile.LockBytePage(h.PageSize)
 }
 
-// maxFrame returns the maximum length of a valid frame.
+// maxFrame returns the maximum length of a valid frame (one compressed page with its header), in bytes.
 func (h Header) maxFrame() int64 {
-	// The 31 bytes allow for the legacy encoding, an LZ4 frame: its header has at most 19 bytes, and lengths
-	// and checksums around the block take 12 more.
+	// The 31 bytes allow for older LTX files, which wrap each page in an LZ4 frame. A supported LZ4 frame
+	// header has at most 15 bytes. The block length, the end mark and two optional checksums take 16 more.
 	return frameHeaderSize + 31 + int64(lz4.CompressBlockBound(int(h.PageSize)))
 }
 

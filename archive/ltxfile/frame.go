@@ -14,7 +14,7 @@ import (
 type frame struct {
 	no    uint32
 	block bool   // The page is encoded as an LZ4 block. If false, it uses the LZ4 frame format of older LTX files.
-	head  []byte // page number, flags and, for a block, its length
+	head  []byte // frame header: page number, flags and, for an LZ4 block, its length
 	data  []byte // the compressed page
 }
 
@@ -52,8 +52,8 @@ func (d *unpacker) next(r io.Reader) (frame, error) {
 	return f, nil
 }
 
-// legacy reads a page in the LZ4 frame format, which LTX used before 0.5.1. There is no length prefix, so
-// it parses the LZ4 frame to find its end. Source: the LZ4 frame format, version 1.6.3.
+// legacy reads a page in the LZ4 frame format, which LTX used before 0.5.1. Such a page has no length prefix,
+// so legacy parses the LZ4 frame to find its end. Source: the LZ4 frame format, version 1.6.3.
 func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	f.data = d.packed[:0]
 	more := func(n int) ([]byte, error) {
@@ -64,7 +64,7 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 		f.data = f.data[:at+n]
 		return f.data[at:], readFull(r, f.data[at:])
 	}
-	head, err := more(7) // minimum header: magic, flags, block size, header checksum
+	head, err := more(7) // the shortest LZ4 frame header: magic, flags, block size, header checksum
 	if err != nil {
 		return frame{}, fmt.Errorf("read frame of page %d: %w", f.no, err)
 	}
@@ -103,7 +103,7 @@ func (d *unpacker) legacy(r io.Reader, f frame) (frame, error) {
 	return f, nil
 }
 
-// unpacker reads frames and decompresses their pages, one at a time.
+// unpacker reads the page frames of an LTX file and decompresses them, one at a time.
 type unpacker struct {
 	head   [frameHeaderSize + frameLengthSize]byte
 	packed []byte // buffer for compressed data; its capacity limits the frame size

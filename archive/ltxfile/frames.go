@@ -11,13 +11,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/pagesum"
 )
 
-// Frames decodes the pages in a [Chunk] of an LTX file. It can be reused for further chunks and for other
-// files with the same page size. For each chunk, call Open, then Next and Page alternately, then Close. It
-// is not safe for concurrent use.
+// Frames decodes the pages in a [Chunk] of an LTX file. For each chunk, call Open, then Next and Page
+// alternately, then Close. A Frames can be reused for further chunks and for other files with the same page
+// size. It is not safe for concurrent use.
 type Frames struct {
 	header Header
 	unpack *unpacker
-	shift  *shifter // Advances a CRC past one page of data, so that the page's own CRC can be combined with it by XOR.
+	// shift is used to extend a running CRC by one page without hashing the page again. The extended CRC is
+	// shift.mul(crc) XOR the page's own CRC.
+	shift *shifter
 
 	r       bytes.Reader
 	chunk   Chunk
@@ -25,7 +27,7 @@ type Frames struct {
 	at      int64 // file offset at which the next frame starts
 	index   uint32
 	pages   int
-	pending bool // Next returned a page for which Page has not been called
+	pending bool // true between a call to Next that returns a page and the matching call to Page
 	sums    Sums
 	entry   []byte
 }
@@ -35,8 +37,8 @@ func NewFrames(h Header) *Frames {
 	return &Frames{header: h, unpack: newUnpacker(h), shift: newShifter(iso, int64(h.PageSize))}
 }
 
-// Open starts decoding chunk c, whose bytes are data, of the file with header h. The page size must be the
-// one passed to NewFrames.
+// Open starts decoding chunk c of the file with header h. The data argument holds the chunk's bytes. The file
+// must have the page size that was passed to NewFrames.
 func (f *Frames) Open(h Header, c Chunk, data []byte) error {
 	if int64(len(data)) != c.Length {
 		return fmt.Errorf("read frames at %d: %w: %d bytes of %d", c.Offset, ErrTruncated, len(data), c.Length)

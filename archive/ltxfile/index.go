@@ -17,20 +17,23 @@ import (
 type Chunk struct {
 	Offset, Length int64
 	Pages          int
-	// CRC-32C of the index entries of this chunk's frames, to check that the frames match the index.
+	// index is the CRC-32C of the entries that the file's index has for this chunk. The decoder uses it to
+	// check that the chunk's page frames match those entries.
 	index uint32
 }
 
-// Index describes a file's frames, as read from the end of the file.
+// Index summarizes the index at the end of an LTX file. It divides the file's page frames into chunks that can
+// be read independently.
 type Index struct {
 	Chunks []Chunk
 	Pages  uint32
-	sums   Sums // Checksums of the bytes that follow the last frame.
+	sums   Sums // checksums of the end of the file, from just after the last page frame
 	file   walstream.Checksum
 }
 
-// Verify combines the header's bytes with the checksums of all chunks, given in file order, and compares
-// the result with the file checksum. It returns the checksums of the entire file. Errors wrap [ErrCorrupt].
+// Verify computes the file checksum and compares it with the one in the file's trailer. It needs the header's
+// bytes and the checksums of all chunks, in file order. It returns the checksums of the entire file. Errors
+// wrap [ErrCorrupt].
 func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	var all Sums
 	all.add(header)
@@ -40,8 +43,8 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify compares the computed file checksum with the stored one, and returns the checksums of the entire
-// file. The argument before holds the checksums of the header and all frames.
+// verify computes the file checksum and compares it with the one in the file's trailer. The caller passes the
+// checksums of the header and all page frames. verify returns the checksums of the entire file.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {
@@ -50,11 +53,11 @@ func (x *Index) verify(before Sums) (Sums, error) {
 	return all, nil
 }
 
-// ReadIndex reads the index and trailer of a file of the given size. r must start just after the last page
-// frame. The argument from is that file offset, as returned by [FindEnd].
+// ReadIndex reads the index and trailer of an LTX file of the given size. The from argument is the file offset
+// just after the last page frame, as returned by [FindEnd]. The reader r must start at that offset.
 //
-// ReadIndex groups the frames into chunks of at most max bytes; a larger frame gets its own chunk. For each
-// frame, in ascending order, it calls the function page with the chunk index and page number. It retains no
+// ReadIndex groups the frames into chunks of at most max bytes; a larger frame gets its own chunk. It calls the
+// page callback for each frame, in ascending order, with the chunk's index and the page number. It retains no
 // per-frame data. Errors wrap one of this package's errors or come from r.
 func ReadIndex(r io.Reader, h Header, from, size, max int64, page func(chunk int, no uint32)) (*Index, error) {
 	x := &indexReader{r: bufio.NewReaderSize(r, bufferSize(size-from)), header: h, max: max, next: HeaderSize}
@@ -133,7 +136,8 @@ func (x *indexReader) entry(page func(int, uint32)) (more bool, err error) {
 	return true, nil
 }
 
-// chunk adds the frame that was just indexed to the last chunk, or to a new chunk if it does not fit.
+// chunk adds a page frame of the given length to the last chunk, or starts a new chunk if the frame does not
+// fit. It returns the chunk that holds the frame.
 func (x *indexReader) chunk(length int64) *Chunk {
 	x.index.Pages++
 	if n := len(x.index.Chunks); n == 0 || x.index.Chunks[n-1].Length+length > x.max {
@@ -203,7 +207,7 @@ func (x *indexReader) uvarint(buf []byte) (uint64, []byte, error) {
 	return n, buf, nil
 }
 
-// appendEntry appends an entry of the index.
+// appendEntry encodes the LTX index entry for one page frame and appends it to b.
 func appendEntry(b []byte, no uint32, offset, length int64) []byte {
 	b = binary.AppendUvarint(b, uint64(no))
 	b = binary.AppendUvarint(b, uint64(offset))

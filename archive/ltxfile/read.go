@@ -19,8 +19,8 @@ type Reader struct {
 	at     int64
 	prev   uint32
 	pages  uint32
-	// CRC-32C of the index entries that the frames read so far should have. It is compared with the file's
-	// actual index at the end.
+	// index is a running CRC-32C of index entries, which the reader reconstructs from the page frames that it
+	// reads. At the end of the file, it must equal the CRC of the entries that the file stores.
 	index uint32
 	entry []byte
 	err   error // first error from Next, including [io.EOF]
@@ -90,15 +90,15 @@ func (f *Reader) next(dst []byte) (uint32, error) {
 
 // finish reads the index and trailer, and verifies the file.
 func (f *Reader) finish() error {
-	// ReadIndex starts at the zero bytes that follow the last frame. They have already been read, so supply
-	// them again.
+	// ReadIndex expects to start at the end mark, the zero bytes after the last page frame. This reader has
+	// already consumed the end mark, so supply it again.
 	mark := bytes.NewReader(make([]byte, endMarkSize))
 	index, err := ReadIndex(io.MultiReader(mark, f.r), f.header, f.at, f.size, f.size, func(int, uint32) {})
 	if err != nil {
 		return err
 	}
 	var sum uint32
-	// There is at most one chunk, because the chunk size limit passed above is the file size.
+	// The index has at most one chunk, because ReadIndex was given the file size as the chunk size limit.
 	for _, c := range index.Chunks {
 		sum = c.index
 	}
@@ -125,5 +125,6 @@ func Verify(r io.Reader, size int64) (Header, uint32, error) {
 	return f.header, f.Raw(), nil
 }
 
-// bufferSize returns a read buffer size for a file, so that the many small segments get small buffers.
+// bufferSize returns the read buffer size for size bytes of input. Most archived files are small, so the buffer
+// is scaled to the input, between 512 bytes and 64 KiB.
 func bufferSize(size int64) int { return int(min(max(size, 512), 64<<10)) }

@@ -55,7 +55,7 @@ func encode(t testing.TB, pageSize, commit uint32, low, high walstream.TXID, pag
 	return b.Bytes()
 }
 
-// encodeLegacy writes a file as LTX before 0.5.1 did: with LZ4 frames.
+// encodeLegacy encodes a file in the format from before LTX 0.5.1, which wraps each page in an LZ4 frame.
 func encodeLegacy(t testing.TB, pageSize, commit uint32, low, high walstream.TXID, pages ...page) []byte {
 	t.Helper()
 	head := encode(t, pageSize, commit, low, high)[:HeaderSize]
@@ -89,7 +89,8 @@ func encodeLegacy(t testing.TB, pageSize, commit uint32, low, high walstream.TXI
 	return binary.BigEndian.AppendUint64(out, sum|uint64(walstream.ChecksumFlag))
 }
 
-// somePages returns pages that range from all zeros to mostly random data.
+// somePages returns pages with the given numbers. The first is all zeros, and each later one has more random
+// data, so they compress differently.
 func somePages(rng *rand.Rand, pageSize uint32, nos ...uint32) []page {
 	var pages []page
 	for i, no := range nos {
@@ -269,8 +270,9 @@ func TestReadRefuses(t *testing.T) {
 			if !errors.Is(err, tt.want) && !(tt.name == "more at the end" && errors.Is(err, ErrTruncated)) {
 				t.Errorf("in parts: %v, want %v", err, tt.want)
 			}
-			// The sequential reader finds the index without using its recorded length, so it reports the wrong length
-			// as corruption and not as truncation.
+			// This case damages the index length that is recorded at the end of the file. The chunked reader
+			// uses that length to locate the index, so the file appears truncated. The sequential reader
+			// reaches the index by reading all pages, and then reports the wrong length as corruption.
 			if tt.name == "a huge index" {
 				tt.want = ErrCorrupt
 			}
@@ -281,8 +283,9 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Truncation at any length must be detected. A flipped bit must cause an error, unless the altered data still
-// decompresses to the same page. In that case the CRC of the stored bytes must change.
+// Readers must detect a file that is truncated at any length. They must also report an error for a flipped bit,
+// unless the altered data still decompresses to the same page. In that case, the CRC of the stored bytes must
+// change.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{
@@ -378,7 +381,7 @@ func TestReadRefusesAnIndexThatLies(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// offset of the byte in the index that holds the second page's number, 4
+	// Find the index entry for page 4, so that the next line can change its page number to 5.
 	at := int(from) + endMarkSize + bytes.IndexByte(file[from+endMarkSize:], 4)
 	file[at] = 5
 	var all Sums

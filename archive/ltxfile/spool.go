@@ -11,14 +11,14 @@ import (
 // spoolInMemory is the number of bytes that a Spool buffers before it spills to a file.
 const spoolInMemory = 1 << 20
 
-// Spool buffers written data for later reading. It uses memory while it is small, and otherwise an unnamed
-// file, which leaves nothing behind after a crash. One goroutine writes, and afterwards several may read.
-// The caller must close it.
+// Spool buffers written data for later reading. It keeps small amounts in memory and spills larger ones to an
+// unnamed temporary file, which disappears when the process exits. One goroutine writes, and afterward several
+// may read. The caller must close the Spool.
 type Spool struct {
-	dir  string // directory for the file
-	buf  []byte // data not yet written to the file
+	dir  string // directory in which to create the temporary file
+	buf  []byte // data not yet written to the temporary file
 	file *os.File
-	size int64 // bytes in the file
+	size int64 // bytes already written to the temporary file
 }
 
 // NewSpool returns an empty spool that creates its file, if it needs one, in dir.
@@ -36,7 +36,7 @@ func (s *Spool) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// flush moves the buffered data to the file.
+// flush moves the buffered data to the temporary file, which it creates on first use.
 func (s *Spool) flush() error {
 	if s.file == nil {
 		f, err := durable.Nameless(s.dir)

@@ -15,8 +15,8 @@ var (
 	castagnoli = field{one: 1 << 31, poly: crc32.Castagnoli}
 )
 
-// Sums holds the checksums of a section of a file. The Sums of adjacent sections can be combined with Then.
-// The zero value represents an empty section. It is comparable.
+// Sums holds the checksums of a section of an LTX file. [Sums.Then] combines the Sums of adjacent sections. The
+// zero value represents an empty section. Sums values are comparable.
 type Sums struct {
 	content       uint64 // CRC-64/ISO of the section with its pages uncompressed, as in the LTX file checksum
 	contentLength int64
@@ -27,7 +27,8 @@ type Sums struct {
 // Raw returns the CRC-32C of the section's stored bytes.
 func (s Sums) Raw() uint32 { return s.raw }
 
-// Then returns the checksums of two adjacent sections combined: first s, then next.
+// Then returns the checksums of two adjacent sections combined. The receiver describes the first section, and
+// the argument describes the second.
 func (s Sums) Then(next Sums) Sums {
 	return Sums{
 		content:       iso.mul(s.content, iso.shift(next.contentLength)) ^ next.content,
@@ -37,8 +38,8 @@ func (s Sums) Then(next Sums) Sums {
 	}
 }
 
-// add appends bytes that are stored without compression, such as the header or index. They count toward
-// both checksums.
+// add updates both the CRC-64 of the uncompressed content and the CRC-32C of the stored bytes. Use it for bytes
+// that are stored without compression, such as the header or index.
 func (s *Sums) add(b []byte) {
 	s.addContent(b)
 	s.addRaw(b)
@@ -58,7 +59,9 @@ func (s *Sums) addRaw(b []byte) {
 // combine the CRCs of adjacent sections: the first CRC is multiplied by x^(8n), where n is the second
 // section's length in bytes, and XORed with the second CRC. Source: zlib's crc32_combine, by Mark Adler.
 type field struct {
-	one  uint64 // The constant polynomial 1. The bit order is reversed, so it is the highest bit.
+	// one represents the constant polynomial 1. CRCs store their bits in reversed order, so only the CRC's
+	// highest bit is set.
+	one  uint64
 	poly uint64
 }
 
@@ -93,8 +96,9 @@ func (f field) shift(n int64) uint64 {
 	return result
 }
 
-// shifter multiplies a CRC by the fixed factor that [field.shift] returns for one length. It uses one
-// lookup table per byte of the CRC.
+// shifter speeds up combining a CRC with the CRC of the n bytes that follow, for one fixed n. That requires
+// multiplying the first CRC by x^(8n) modulo the CRC polynomial. shifter precomputes the products, in one
+// lookup table for each byte of the CRC.
 type shifter [8][256]uint64
 
 func newShifter(f field, n int64) *shifter {
@@ -102,7 +106,9 @@ func newShifter(f field, n int64) *shifter {
 	for i := range s {
 		for bit := range 8 {
 			product := f.mul(1<<(8*i+bit), factor)
-			// Multiplication is linear, so the entry for a byte is this bit's product XOR the entry for its lower bits.
+			// Fill in the lookup table s[i] for the byte values whose highest set bit is 1<<bit. Multiplication
+			// distributes over XOR, so each result is the product for that bit XOR the table entry for the
+			// remaining bits.
 			for b := range 1 << bit {
 				s[i][1<<bit|b] = product ^ s[i][b]
 			}

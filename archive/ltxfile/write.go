@@ -20,11 +20,11 @@ type File struct {
 	*Spool
 	Header Header
 	Sum    uint32 // CRC-32C of the file's bytes
-	// The checksums of the file's pages, combined by XOR. For a snapshot, this is the database checksum.
+	// Pages is the XOR of the checksums of the file's pages. For a snapshot, this is the database checksum.
 	Pages walstream.Checksum
 }
 
-// writer writes one file to a spool.
+// writer writes one LTX file to a [Spool], which buffers it in memory or in a temporary file.
 type writer struct {
 	file *File
 	buf  *bufio.Writer
@@ -44,7 +44,8 @@ func (s *crcWriter) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// newWriter starts a file with header h. Large contents and indexes spill to files in dir.
+// newWriter starts an LTX file with header h. If the file or its index grows large, it spills to temporary
+// files in dir.
 func newWriter(dir string, h Header) (*writer, error) {
 	w := &writer{file: &File{Spool: NewSpool(dir), Header: h, Pages: walstream.ChecksumFlag}}
 	w.sum = &crcWriter{w: w.file}
@@ -90,9 +91,9 @@ func (w *writer) finish() (*File, error) {
 // abort releases the writer's resources.
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
-// Snapshot builds a snapshot by calling read for each page of a database, except SQLite's lock-byte page.
-// read must return page 1 with the header of a writable database, even if the file is currently marked
-// read-only. A large snapshot spills to a file in dir.
+// Snapshot builds an LTX file that holds an entire database. It calls the read callback for each page, except
+// SQLite's lock-byte page. The callback must return page 1 without the read-only flag that lsnode may have set
+// in the database header. A large snapshot spills to a temporary file in dir.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
 	w, err := newWriter(dir, h)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Token rotation leaves the members in cluster.json unchanged. After the cluster is bootstrapped again from
-// the archive, a primary of the old cluster gets ErrOutlived.
+// After a new cluster is bootstrapped from the archive, the old cluster can no longer claim the archive or
+// change its token. The test also checks that the member list in cluster.json survives a token rotation and is
+// cleared by the bootstrap.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}
@@ -81,7 +82,8 @@ func TestFresh(t *testing.T) {
 	}
 }
 
-// ClaimForEpoch does not claim an unowned archive if it expects an owner.
+// If the caller knows that the archive had an owner, a missing cluster.json is an error. ClaimForEpoch must not
+// claim the archive as if it were new.
 func TestExpected(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.ClaimForEpoch(t.Context(), s, "c", 1, 3, nil, owner.Expect{There: true}, keyA); !errors.Is(err, owner.ErrNone) || len(s.Keys()) > 0 {
@@ -89,10 +91,11 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// One node is recovered as a cluster of its own, while the other nodes run too. Only one side may archive.
-// The other nodes win if they had a primary at the time of the recovery; otherwise the recovered node wins.
+// If a cluster splits in two, only one part may write to the archive. Here an operator runs "lsnode recover" on
+// one node, which makes it a separate cluster, although the other nodes survive. The other nodes keep the
+// archive if they had a primary at the time of the recovery. Otherwise the recovered node gets it.
 func TestOneOfTwoParts(t *testing.T) {
-	const alone = 1_000_700 // epoch of the recovered node
+	const alone = 1_000_700 // the epoch in which one node restarts as a separate cluster after "lsnode recover"
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for _, lived := range []bool{true, false} {
 		s := store.NewMemory(nil)
@@ -111,7 +114,7 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		for range 2 { // Repeating the claim in the same low epoch yields the same BeyondError.
+		for range 2 { // The surviving nodes own the archive, but their epoch (7) is below the one that the recovered node has used. Every attempt to claim the archive in epoch 7 must tell them to move to a higher epoch.
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
 			}
@@ -126,11 +129,12 @@ func TestOneOfTwoParts(t *testing.T) {
 	}
 }
 
-// If two nodes of one cluster are recovered separately, repeated ownership checks settle on exactly one of
-// them.
+// If an operator runs "lsnode recover" on two nodes of one cluster, each becomes a separate cluster. After both
+// have claimed the archive a few times, exactly one of them may write to it.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	// lived is whether the first recovered node was primary when the second was recovered.
+	// The two nodes are recovered an hour apart. Test both cases: the first node is running as a primary at the
+	// time of the second recovery (lived is true), or it is not.
 	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
@@ -141,8 +145,9 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					// This node owns the archive but needs a higher epoch. Raise its epoch and count the claim as
-					// successful.
+					// A BeyondError means that this node owns the archive but must first move past an epoch
+					// that the other node has used. Raise the epoch, as a real node would, and count this node
+					// as the archive's owner.
 					if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 						epochs[i] = beyond.Epoch + 1
 						err = nil

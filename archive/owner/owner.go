@@ -20,8 +20,8 @@ import (
 var (
 	// ErrNone means that the archive has no owner.
 	ErrNone = errors.New("the archive does not belong to a cluster yet")
-	// ErrForeign means that the archive belongs to another cluster or that the token does not match. It is
-	// wrapped in a [*ForeignError].
+	// ErrForeign means that the archive belongs to another cluster, or was claimed with a different token than
+	// the caller's. It is wrapped in a [*ForeignError].
 	ErrForeign = errors.New("the archive belongs to another cluster")
 )
 
@@ -49,24 +49,28 @@ func (e *ForeignError) Error() string {
 // Unwrap returns [ErrForeign].
 func (e *ForeignError) Unwrap() error { return ErrForeign }
 
-// Owner is the content of cluster.json. The zero value means no owner.
+// Owner is the content of cluster.json, the object that records which cluster owns an archive. The zero value
+// means no owner.
 type Owner struct {
 	Cluster string // cluster ID
-	// Members lists the cluster's nodes as its primary last recorded them. Earlier versions do not record them.
+	// Members lists the cluster's nodes as its primary last recorded them. It is empty if no primary has
+	// recorded them; older lsnode versions do not.
 	Members []Member
-	// Floor is set when a cluster is bootstrapped from the archive, and is otherwise 0. The new cluster keeps
-	// the ID and uses only epochs above Floor. The old cluster, whose first epoch is below Floor, may no longer
-	// write.
+	// Floor separates the epochs of a cluster that was bootstrapped from the archive from those of the old
+	// cluster, which has the same cluster ID. The new cluster uses only epochs above Floor. A cluster whose
+	// first epoch is below Floor may no longer write to the archive. Floor is 0 if there has been no such
+	// bootstrap.
 	Floor uint64
-	// Epoch is the highest epoch in which a primary has claimed the archive. A primary does so before it
-	// writes anything else there.
+	// Epoch is the highest epoch in which a primary has verified its ownership of the archive. Each primary
+	// records its epoch here before it archives commits.
 	Epoch uint64
-	// These fields record recoveries, in which an operator restarts a single node as the whole cluster after
-	// quorum loss. Zero means none.
+	// These fields record uses of "lsnode recover", which restarts one node as a cluster of its own after
+	// quorum loss. If other nodes have survived, two clusters then compete for the archive. Zero means that
+	// there was no such recovery.
 	//
 	// Recovered and RecoveredAt are the epoch and time of the last recovery of the cluster that now owns the
-	// archive. Refused is the epoch of the newest recovery that was denied the archive because the other nodes
-	// had kept running.
+	// archive. Refused is the recovery epoch of a node that may not use the archive, because the rest of its
+	// cluster kept running without it.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -74,8 +78,8 @@ type Owner struct {
 	Written time.Time
 
 	proof   []byte
-	also    []byte // HMAC made with a second token during token rotation; otherwise empty.
-	version string // object version, for compare-and-swap
+	also    []byte // HMAC of the cluster ID under the old token's key while the token is being rotated; otherwise empty
+	version string // version of cluster.json when it was read, for compare-and-swap
 }
 
 // Member is a node of the cluster.
@@ -89,7 +93,7 @@ type file struct {
 	Version int      `json:"version"`
 	Cluster string   `json:"cluster"`
 	Proof   string   `json:"proof"`
-	Also    string   `json:"also,omitempty"` // HMAC made with a second token during token rotation.
+	Also    string   `json:"also,omitempty"` // ownership HMAC for the old token while the cluster's token is being rotated
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
 	Epoch   uint64   `json:"epoch,omitempty"`
@@ -107,7 +111,8 @@ func proofOf(cluster string, key []byte) []byte {
 	return h.Sum(nil)
 }
 
-// ProvedBy reports whether any of the keys produces one of the HMACs in cluster.json.
+// ProvedBy reports whether the archive was claimed with one of the given keys. It computes the HMAC of the
+// cluster ID under each key and looks for a match in cluster.json.
 func (o Owner) ProvedBy(keys ...[]byte) bool {
 	return o.Cluster != "" && slices.ContainsFunc(keys, func(key []byte) bool {
 		proof := proofOf(o.Cluster, key)
@@ -141,7 +146,7 @@ func Read(ctx context.Context, s store.Store) (Owner, error) {
 	return o, nil
 }
 
-// parse is the inverse of encode.
+// parse decodes and validates the content of cluster.json.
 func parse(text []byte) (Owner, error) {
 	if len(text) > layout.MaxManifest {
 		return Owner{}, fmt.Errorf("%w: larger than %d bytes", layout.ErrManifest, layout.MaxManifest)
@@ -170,7 +175,8 @@ func parse(text []byte) (Owner, error) {
 	}, nil
 }
 
-// withProofs returns o with its HMACs replaced: one for the first key and, if present, one for the second.
+// withProofs returns a copy of o with new ownership proofs, which are HMACs of the cluster ID. It computes one
+// for the first key and, if there is a second key, one for the second.
 func (o Owner) withProofs(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
@@ -193,10 +199,10 @@ func (o Owner) encode() ([]byte, error) {
 	return append(text, '\n'), nil
 }
 
-// Claim durably claims an unowned archive for the cluster, or verifies that the cluster already owns it.
-// keys are derived from the cluster's tokens, starting with the current one. The cluster owns the archive
-// if cluster.json has its ID and an HMAC made with one of the keys. Otherwise Claim returns a
-// [*ForeignError] and leaves the owner unchanged.
+// Claim durably claims an unowned archive for the cluster, or verifies that the cluster already owns it. The
+// keys are derived from the cluster's tokens, and the current token's key comes first. The cluster owns the
+// archive if cluster.json has its ID and an HMAC made with one of the keys. If the archive has any other owner,
+// Claim returns a [*ForeignError] and leaves cluster.json unchanged.
 func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) error {
 	o, err := Read(ctx, s)
 	if errors.Is(err, ErrNone) && len(keys) > 0 {
@@ -208,20 +214,22 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share starts a token rotation: it durably stores HMACs for both the old and the next key in cluster.json.
-// It does nothing if the archive has no owner. It also does nothing if the next key already matches, so that
-// a late call cannot make the old token valid again.
+// Share starts rotating the cluster's token in the archive. It durably stores HMACs for both the old key and
+// the new key in cluster.json, so that either token proves ownership. It does nothing if the archive has no
+// owner. It also does nothing if the new key already matches, so that a late call cannot make the old token
+// valid again.
 //
-// The argument began is the cluster's first epoch; a superseded cluster gets [ErrOutlived], as in
-// [ClaimForEpoch]. Share calls the callback still before each write, and aborts if that returns an error.
+// Before each write, Share makes two checks. It calls the given callback and aborts if the callback returns an
+// error. It also passes the cluster's first epoch (the began argument) to [Owner.Check], and fails with
+// [ErrOutlived] if a newer cluster has been bootstrapped from the archive.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire completes a token rotation: it durably stores only the next key's HMAC in cluster.json, so that
-// the old token no longer matches. It does nothing if the archive has no owner. The arguments are as for
-// [Share].
+// Retire completes the rotation of the cluster's token in the archive. It durably stores only the new key's
+// HMAC in cluster.json, so that the old token no longer proves ownership. It does nothing if the archive has no
+// owner. The arguments are the same as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -232,9 +240,12 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs replaces the HMACs in cluster.json with ones for keys, by compare-and-swap. It does nothing
-// if the archive has no owner, or if the callback done reports that the HMACs are already correct. known
-// lists further keys that may match the current HMACs.
+// replaceProofs performs one step of a token rotation. cluster.json proves ownership with HMACs of the cluster
+// ID, and replaceProofs replaces them with HMACs for the given keys, by compare-and-swap. It does nothing if
+// the archive has no owner, or if the done callback reports that the step is already complete.
+//
+// The caller must own the archive: an existing HMAC must match one of the new keys, or one of the extra keys in
+// the last argument.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -267,26 +278,27 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	return &ForeignError{URL: s.URL(), Cluster: o.Cluster, Self: cluster}
 }
 
-// Adopt durably transfers the archive from old, as returned by [Read], to the given cluster. The previous
-// owner is rejected at its next ownership check. If the previous owner has changed cluster.json since it was
-// read, the error wraps [store.ErrChanged]. If a third cluster now owns the archive, the error is a
-// [*ForeignError].
+// Adopt durably transfers the archive to the given cluster. The old argument is the current owner, as returned
+// by [Read]. That owner is rejected at its next ownership check. If it has changed cluster.json since the Read,
+// the error wraps [store.ErrChanged]. If a third cluster now owns the archive, the error is a [*ForeignError].
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
-// write replaces cluster.json with next, by compare-and-swap against old. It first probes that the store
-// supports conditional writes. On a conflict it rereads cluster.json, because an earlier attempt may have
-// succeeded and lost its response. It returns nil if the owner has changed from the cluster of old to that of
-// next, with the HMAC of next.
+// write stores a new owner record in cluster.json, provided that the old record is still there
+// (compare-and-swap). It first tests that the store supports conditional writes.
+//
+// On a conflict, write rereads cluster.json, because an earlier attempt may have succeeded and lost its
+// response. If the write was meant to change the owning cluster, and cluster.json already has the new cluster's
+// ID and HMAC, write returns nil.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {
 		return err
 	}
 	err = store.Check(ctx, s)
-	// When the archive gets a new owner, also probe that only one of several concurrent conditional writes
-	// succeeds.
+	// When the archive gets a new owner, also test that the store lets only one of several concurrent
+	// conditional writes succeed.
 	if err == nil && old.Cluster != next.Cluster {
 		err = store.CheckRace(ctx, s)
 	}

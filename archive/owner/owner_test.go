@@ -73,7 +73,8 @@ func TestClaimRace(t *testing.T) {
 	}
 }
 
-// After Adopt, the old owner's claims fail. A second Adopt that is based on the old cluster.json fails too.
+// After another cluster adopts the archive, the old owner's claims fail. A third cluster cannot adopt the
+// archive based on an outdated read of cluster.json.
 func TestAdopt(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "a", keyA); err != nil {
@@ -97,7 +98,7 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// A claim whose response was lost succeeds when it is retried.
+// If a claim writes cluster.json but the store's response is lost, retrying the claim succeeds.
 func TestLostAnswer(t *testing.T) {
 	s := store.NewMemory(nil)
 	lost := errors.New("connection reset")

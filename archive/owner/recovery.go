@@ -10,17 +10,22 @@ import (
 type Recovery struct {
 	Epoch uint64 // the epoch with which the recovered node started
 	At    time.Time
-	// Lived reports whether the caller's cluster had a primary at the given time. If so, the cluster keeps the
-	// archive even though another node was recovered on its own at that time. Lived is nil if this is unknown.
+	// Lived reports whether the caller's cluster has had a primary from the given time until now, apart from
+	// short interruptions. It decides who owns the archive if an operator ran "lsnode recover" on one node at
+	// that time, which made the node a separate cluster. If the caller's cluster was working then, the recovery
+	// was a mistake, and the caller keeps the archive. Lived is nil if the caller cannot tell.
 	Lived func(time.Time) bool
-	// Joined reports whether all the named nodes are members of the cluster and joined it at or after the given
-	// time. Joined is nil if this is unknown.
+	// Joined reports whether all the named nodes are members of the caller's cluster and joined it at or after
+	// the given time. Joined is nil if the caller cannot tell.
 	Joined func(names []string, since time.Time) bool
 }
 
-// BeyondError means that the caller's cluster owns the archive, but must move to an epoch above Epoch before
-// it writes. It occurs after a recovery has split the cluster and the other part has archived in epochs up to
-// Epoch. Restores use the highest epoch, so they would ignore writes in a lower one.
+// BeyondError means that the caller's cluster owns the archive, but must start an epoch higher than the Epoch
+// field before it writes.
+//
+// This happens if an operator ran "lsnode recover" on one node while other nodes survived, which leaves two
+// clusters with the same ID. The other cluster has already used the archive in epochs up to Epoch. Restores
+// follow the highest epoch, so they would ignore anything that the caller wrote in a lower one.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
@@ -30,19 +35,23 @@ func (e *BeyondError) Error() string {
 		e.Epoch)
 }
 
-// arbitrate decides who owns the archive after a recovery from quorum loss has split a cluster into two
-// running parts. r and epoch describe the caller's part. A part that had a primary when the other was
-// recovered wins. Otherwise the recovery with the higher epoch wins.
+// arbitrate decides which of two clusters with the same ID owns the archive. Two such clusters exist if an
+// operator ran "lsnode recover" on one node while other nodes survived. The arguments are the caller's last
+// recovery and its current epoch.
 //
-// The error wraps [ErrOutlived] if the caller loses. With a nil error or a [*BeyondError], next is the
-// content to store in cluster.json.
+// Normally, the cluster whose last recovery has the higher epoch wins. However, a cluster keeps the archive if
+// it has had a primary ever since the other cluster's recovery.
+//
+// The error wraps [ErrOutlived] if the caller loses. If the error is nil or a [*BeyondError], the returned
+// Owner is the content to store in cluster.json.
 func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// The caller's recovery was denied the archive earlier. The nodes that were writing to it have since joined
-		// the caller's cluster, so the caller may write once its epoch is above theirs.
+		// The caller's cluster was created by "lsnode recover", and was locked out of the archive because the
+		// remaining nodes kept running. Those nodes have since joined the caller's cluster. The caller may
+		// therefore write, once its epoch is higher than the last one that they used.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -68,14 +77,15 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Supersedes reports whether a node that was recovered on its own has taken the archive from the caller's
-// cluster. r is the caller's own last recovery, and epoch is its current epoch. The result is false in any
-// of these cases:
+// Supersedes reports whether the caller's cluster has lost the archive to a node on which an operator ran
+// "lsnode recover". That command restarts the node as a separate cluster, which records the recovery in
+// cluster.json. The arguments are the caller's own last recovery and its current epoch.
 //
-//   - The caller's recovery is at least as new as the one in cluster.json.
-//   - The caller's cluster had a primary when the other node was recovered.
-//   - The members in cluster.json have since joined the caller's cluster, and that cluster has reached
-//     o.Epoch.
+// The caller loses the archive if cluster.json records a recovery with a higher epoch than the caller's own.
+// There are two exceptions:
+//   - The caller's cluster has had a primary ever since that recovery.
+//   - The recovered cluster has been merged into the caller's: all its nodes have joined, and the caller has
+//     reached the epoch in cluster.json.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -83,8 +93,8 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// joined reports whether cluster.json lists members and, according to r.Joined, all of them joined the
-// caller's cluster at or after the given time.
+// joined reports whether all nodes listed in cluster.json have joined the caller's cluster at or after the
+// given time. It returns false if the list is empty or the r.Joined callback is nil.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {

@@ -12,7 +12,8 @@ import (
 
 func yes() error { return nil }
 
-// Both tokens are valid during rotation, and only the new one afterwards.
+// While the cluster's token is being rotated, both the old and the new token prove ownership of the archive.
+// Afterward, only the new token does.
 func TestRenewedProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	proved := func(when string, a, b bool) {
@@ -49,7 +50,8 @@ func TestRenewedProof(t *testing.T) {
 		}
 		proved("retired", false, true)
 	}
-	// Calling Share again after Retire must not make the old token valid again.
+	// The rotation from keyA to keyB is complete. A late repeat of its first step, Share, must not make keyA
+	// valid again.
 	if err := owner.Share(t.Context(), s, "c", 1, keyA, keyB, yes); err != nil {
 		t.Fatal(err)
 	}
@@ -71,8 +73,8 @@ func TestRenewedProof(t *testing.T) {
 	}
 }
 
-// If Retire completes while Share is about to write, Share must not overwrite cluster.json and make the old
-// token valid again.
+// A delayed first step of a token rotation (Share) must not undo the final step (Retire). Here Retire completes
+// just before Share writes cluster.json, and the old token must stay invalid.
 func TestRenewRace(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {
@@ -93,7 +95,8 @@ func TestRenewRace(t *testing.T) {
 	}
 }
 
-// Read fails if the "also" field of cluster.json is not a valid HMAC.
+// Read fails if the "also" field of cluster.json, which holds a second HMAC during token rotation, is
+// malformed.
 func TestUnreadableSecondProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {

@@ -12,24 +12,26 @@ import (
 
 // Policy specifies an archive's intervals and retention periods. A zero field selects its default.
 type Policy struct {
-	// Segment is the delay between the first unarchived commit and the upload of a segment. Default 1s.
+	// Segment is how long the archiver collects commits before it uploads them as one object (a segment),
+	// counted from the first unarchived commit. Default 1s.
 	Segment time.Duration
-	// Compaction lists the compaction intervals of level 1 and up, in ascending order. At the end of each
-	// interval, the new segments of the level below are merged into one. Default 30s, 5m, 1h.
+	// Compaction lists how often segments are merged into larger ones, in ascending order. Uploaded segments
+	// are in level 0. At the end of each interval Compaction[i], the new segments of level i are merged into a
+	// segment of level i+1. Default 30s, 5m, 1h.
 	Compaction []time.Duration
 	// Snapshot is the interval between scheduled snapshots of a database that has changed. Default 24h.
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// Detail[i] is how long a segment of level i is retained if it has been merged into a higher level.
-	// Deleting it loses no data, but leaves fewer restore points. Levels without an entry are retained for
-	// Retention. Default 24h, 168h.
+	// Detail[i] is how long a segment of compaction level i is retained if it has been merged into a higher
+	// level. Deleting such a segment loses no data, but leaves fewer points in time to restore to. Levels
+	// without an entry are retained for the Retention period. Default 24h, 168h.
 	Detail []time.Duration
 	// Grace is the minimum delay between deciding to delete an object and deleting it. It must be longer than
 	// the primary's lease, and long enough for a running restore to finish. Default 10m.
 	Grace time.Duration
-	// Progress is the usual interval between progress reports to the cluster. Deletions and restore points are
-	// reported immediately. Default 10s.
+	// Progress is the usual interval at which the archiver reports its progress to the cluster. Planned
+	// deletions and requests for an exact restore point are reported immediately. Default 10s.
 	Progress time.Duration
 	// SegmentBytes is the amount of page data at which a segment ends early, so that a backlog is uploaded in
 	// parts. Default 64 MiB.
@@ -110,16 +112,16 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp is how many times faster a backlog should be uploaded than it was committed. If the previous
-// upload took one second, the next segment may cover catchUp seconds of commits.
+// catchUp makes the archiver catch up on a backlog even if uploads are slow. For each second that the previous
+// upload took, the next segment may hold this many seconds' worth of commits.
 const catchUp = 30
 
-// Span returns how long a period of commits one segment may cover while a backlog is uploaded. age is the
-// age of those commits, and slow is the duration of the previous upload.
+// Span returns the time span of commits to put into one segment when the archiver uploads a backlog. The first
+// argument is the age of those commits, and the second is how long the previous upload took.
 //
-// The result is normally the Segment interval, as if there had been no backlog. It is longer if uploads are
-// slow, so that the archive catches up. For commits older than Detail[i], it is at least Compaction[i],
-// because finer segments would not be retained anyway.
+// The span is at least the Segment interval. It grows if uploads are slow, so that the archive catches up. It
+// also grows for commits so old that the policy no longer retains fine-grained segments for them. The span is
+// then at least the compaction interval of the level that is still retained.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {
@@ -130,6 +132,6 @@ func (p Policy) Span(age, slow time.Duration) time.Duration {
 	return d
 }
 
-// Levels returns the number of segment levels, including level 0, which holds the segments as first
-// uploaded.
+// Levels returns the number of compaction levels, including level 0, which holds the segments as they were
+// first uploaded.
 func (p Policy) Levels() int { return 1 + len(p.Compaction) }

@@ -12,11 +12,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkExact returns an error wrapping [ErrBetween] if the archive cannot restore the target t exactly. txid
-// is the target transaction or, for a target time, the newest restore point at or before that time.
+// checkExact returns an error wrapping [ErrBetween] if the archive cannot restore the target t exactly. txid is
+// the target transaction or, for a target time, the newest restore point at or before that time. A restore
+// point is a transaction at which an archived object ends.
 //
 // A target transaction must be a restore point. A target time is rejected only if it falls in a gap of the
-// archive, or if the next restore point is dated in the future. If there is no earlier restore point at all,
+// archive, or if the next restore point is dated in the future. If the archive has no snapshot early enough,
 // checkExact returns nil and leaves the error to MakePlan.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
@@ -51,8 +52,8 @@ func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid wal
 		strings.Join(near, ", and "))
 }
 
-// timeAt returns the commit time of the given transaction. An object of the chain must end exactly at that
-// transaction.
+// timeAt returns the commit time of the given transaction. The chain (the epoch folders that the restore reads)
+// must contain a segment or snapshot that ends exactly at that transaction.
 func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (time.Time, error) {
 	steps := chain.stepsUntil(end)
 	return s.timeOf(ctx, steps[slices.IndexFunc(steps, func(step Step) bool { return step.Max == end })])
@@ -61,9 +62,9 @@ func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (t
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const maxClockSkew = time.Minute
 
-// nextIsFutureDated reports whether the first restore point after the given transaction has a commit time
-// more than maxClockSkew in the future. The primary's clock was then wrong, so the real commit time is
-// unknown.
+// nextIsFutureDated finds the first transaction after the given one to which the database can be restored. It
+// reports whether that transaction's commit time is more than maxClockSkew in the future. If so, the primary's
+// clock was wrong, and the real commit time is unknown.
 func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {

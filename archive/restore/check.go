@@ -29,15 +29,15 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread means that a default restore never reads the affected object or folder, normally because it
-	// belongs to a timeline that the cluster has abandoned.
+	// Unread means that the problem does not affect a default restore, which never reads the damaged object or
+	// folder. Normally the object or folder belongs to a timeline that the cluster has abandoned.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }
 
-// Check reads all objects in full, up to parallelism at a time, and reports damaged objects and manifests,
-// gaps, and inconsistencies between objects. These findings are part of the result. An error means that the
-// check could not be completed.
+// Check verifies the database's archive. It reads every segment and snapshot in full, several at a time as the
+// parallelism argument allows. The result lists damaged objects and manifests, gaps, and inconsistencies
+// between objects. An error means that the check could not be completed.
 func (s *Source) Check(ctx context.Context, parallelism int, progress func(Progress)) (*Checked, error) {
 	all, err := s.survey(ctx)
 	// The newest epoch's manifest is missing or damaged. Report that as the only problem.
@@ -93,8 +93,8 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	// For each TXID, an object that ends there and that restores use. Its database checksum is compared with
-	// those of adjacent objects.
+	// posts maps a TXID to an archived object that ends with that transaction. It is used to verify that
+	// adjacent objects agree on the database checksum. Objects from abandoned timelines are left out.
 	posts map[walstream.TXID]Step
 
 	mu       sync.Mutex
@@ -113,11 +113,12 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 	}
 }
 
-// checkCompleteness records a problem for each folder or object that is missing according to the given
-// listing.
+// checkCompleteness records a problem for each folder or object that is missing from the archive, based on the
+// given listing.
 //
-// If objects vanished while Check was reading, the caller must pass a listing made afterwards. A vanished
-// object counts as a problem only if it is still listed. Otherwise retention is assumed to have deleted it.
+// An object can disappear during a check because it has expired and been deleted, which is not a problem. So if
+// an object was not found when Check tried to read it, the caller must pass a fresh listing. The object is
+// reported only if that listing still shows it.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)
@@ -179,8 +180,8 @@ func (c *checker) readAll(ctx context.Context, steps []checkStep, parallelism in
 	return g.Wait()
 }
 
-// read reads an entire object and verifies it against its name and metadata. For a snapshot it also
-// verifies the database checksum.
+// read reads an entire archived object and verifies it against its name and metadata. For a snapshot, it also
+// computes the database checksum and compares it with the metadata, if the metadata has one.
 func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) {
 	sum, pages := walstream.ChecksumFlag, uint32(0)
 	contents, err := ReadStep(ctx, c.source.store, step, func(f *ltxfile.Reader) error {
@@ -208,9 +209,9 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 	return contents, nil
 }
 
-// compare checks that the database checksums in the objects' metadata agree, for the objects that restores
-// use. All objects that end at the same transaction must have the same checksum. Every object or folder
-// that continues from that transaction must start with that checksum.
+// compare checks that the database checksums in the archived objects' metadata are consistent. All objects that
+// end at the same transaction must record the same checksum. A segment or epoch that starts right after that
+// transaction must start from the same checksum. Objects from abandoned timelines are skipped.
 func (c *checker) compare(chain Chain, steps []checkStep) {
 	post := func(s Step) walstream.Checksum { return c.contents[s].Post }
 	for _, s := range steps {
