@@ -117,7 +117,9 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 			o.Floor)
 	}
 	next := o
-	next.Floor, next.Members = floor, nil // Record the new cluster's minimum epoch, and clear the old cluster's member list. The new cluster's primary records its own members later.
+	// Record the new cluster's minimum epoch, and clear the old cluster's member list. The new cluster's
+	// primary records its own members later.
+	next.Floor, next.Members = floor, nil
 	next.Recovered, next.RecoveredAt, next.Refused = 0, time.Time{}, 0
 	return write(ctx, s, o, next)
 }

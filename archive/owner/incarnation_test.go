@@ -114,7 +114,9 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		for range 2 { // The surviving nodes own the archive, but their epoch (7) is below the one that the recovered node has used. Every attempt to claim the archive in epoch 7 must tell them to move to a higher epoch.
+		// The surviving nodes own the archive, but their epoch (7) is below the one that the recovered node has
+		// used. Every attempt to claim the archive in epoch 7 must tell them to move to a higher epoch.
+		for range 2 {
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
 			}

@@ -78,7 +78,7 @@ type Owner struct {
 	Written time.Time
 
 	proof   []byte
-	also    []byte // HMAC of the cluster ID under the old token's key while the token is being rotated; otherwise empty
+	also    []byte // ownership HMAC for the old token during token rotation; otherwise empty
 	version string // version of cluster.json when it was read, for compare-and-swap
 }
 
