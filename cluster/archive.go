@@ -8,28 +8,32 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// SetArchiveVotes sets whether the archive is the third voter when two hosts vote. The change is committed
-// on return. Every member must run a version that supports the archive voter.
+// SetArchiveVotes sets whether the archive casts the third vote in a cluster with two voting hosts. The change
+// is committed on return. Enabling the vote fails if a member runs a version that does not support it, or if a
+// witness (a voter without databases) already has the third vote.
 func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the unarchived commits that the archive voter stores. The result is meaningful only while this
-// node is the Raft leader. A candidate for primary fetches from it, in [Data.Advance], the commits that it
-// lacks. A primary uses it to learn which commits the archive voter already has.
+// Held returns the not yet archived commits that are stored with the archive voter (an object store that casts
+// the third vote). The result is meaningful only while this node is the Raft leader. A candidate for primary
+// uses the result to fetch commits that it lacks. A primary uses the result to learn which commits the archive
+// voter already has.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
-// ArchiveVote returns the current status of the archive voter.
+// ArchiveVote returns the current status of the archive voter, an object store that casts the third vote in a
+// two-host cluster.
 func (c *Cluster) ArchiveVote() ArchiveVote {
 	t, err := c.currentTerm()
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until this primary needs the archive voter to acknowledge commits, and the object store
-// is ready for another write. It fails if this node is not primary or cannot use the archive voter.
+// AwaitArchive blocks until this primary needs the archive voter (an object store that casts the third vote) to
+// acknowledge commits. It also waits until the store is ready for another write. It fails if this node is not
+// primary or cannot use the archive voter.
 //
-// The archive voter is needed when no other host responds, or when the urgent context is done. The caller
-// cancels urgent if another host responds but does not accept the commits sent to it.
+// The archive voter is needed when no other host responds. It is also needed once the second context argument
+// is done. The caller uses that context as a deadline for a host that responds but is slow to store commits.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -38,12 +42,12 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive stores this primary's unarchived commits ([Archive.Held]) in the archive voter's record, and
-// renews the lease in the same write. It returns the commits in the record, which every later primary will
-// have.
+// HoldInArchive stores this primary's not yet archived commits with the archive voter (an object store that
+// casts the third vote). The same write renews the lease. HoldInArchive returns the commits that the voter then
+// holds. Every later primary will have those commits.
 //
-// The write is skipped if the record already has this primary's lease and the enough callback returns true
-// for the commits in the record.
+// The callback reports whether the commits that the voter already holds are sufficient. If they are, and the
+// voter has already granted this primary's lease, the write is skipped.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -56,5 +60,6 @@ func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.He
 // be safe for concurrent use.
 type Archive = reconfig.Archive
 
-// ArchiveVote is this node's view of the archive voter's status.
+// ArchiveVote is the status of the archive voter (an object store that casts the third vote in a two-host
+// cluster), as this node sees it.
 type ArchiveVote = reconfig.ArchiveStatus

@@ -16,10 +16,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// errHandedOver ends a candidacy after Raft leadership was transferred to another node.
+// errHandedOver ends this node's attempt to become primary after it has transferred Raft leadership to another
+// node.
 var errHandedOver = errors.New("leadership was handed over")
 
-// candidate is this node's state in one epoch, from its election as Raft leader until its promotion.
+// candidate is this node's state in one epoch, from its election as Raft leader until its promotion to primary.
 type candidate struct {
 	c        *Cluster
 	data     Data
@@ -30,8 +31,9 @@ type candidate struct {
 	previous state.Primary // the previous primary
 
 	record state.Failover // the entry for the failover history; filled in step by step
-	// selfFenced is closed once this node has reported its own positions, which implies that its databases
-	// reject writes.
+	// selfFenced is closed once this node has reported its own database positions, which it does only after it
+	// has stopped writing as primary. If the archive is a voter, the request for its positions waits for this
+	// channel.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
 	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
@@ -57,7 +59,7 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	c.Confirm(member.Progress{Epoch: epoch})
 	d := &candidate{c: c, data: data, epoch: epoch, raftTerm: term, timeline: c.State().Line(), voters: c.Voters(),
 		selfFenced: make(chan struct{})}
-	// Another node's promotion may have been applied while the candidacy was being committed.
+	// Another node may have become primary while this node's Raft entry was being committed.
 	if now := c.State().Primary; now.Epoch > was.Epoch {
 		was = now
 	}
@@ -68,11 +70,12 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	return d, nil
 }
 
-// plan collects the voters' log positions and returns the position from which each database continues. The
-// answered result is true if a quorum responded, in which case no primary of a lower epoch can write any
-// more.
+// plan collects the voters' database positions and returns the position from which each database continues.
 //
-// If another node is a better candidate, plan transfers Raft leadership to it and returns errHandedOver. If
+// If the boolean result is true, a quorum has responded, and no earlier primary can write any more. That holds
+// because a voter responds only after the leases that it granted have expired or were given up.
+//
+// If another node would be a better primary, plan transfers Raft leadership to it and returns errHandedOver. If
 // the transfer fails, plan chooses again without that node.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.collectPositions(ctx)
@@ -104,12 +107,12 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	}
 }
 
-// handOverBackoff is how long a candidate avoids transferring Raft leadership again to a node that did not
-// become primary after the last attempt.
+// handOverBackoff is how long this node avoids choosing a node as primary again, after an attempt to pass Raft
+// leadership to that node did not make it primary.
 const handOverBackoff = time.Minute
 
-// handOver records when, and in which epoch, this node tried to make another node the candidate by
-// transferring Raft leadership to it.
+// handOver records when, and in which epoch, this node tried to transfer Raft leadership to another node so
+// that the other node would become primary.
 type handOver struct {
 	at    time.Time
 	epoch uint64
@@ -133,8 +136,8 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 // responded. It then waits a short grace period for the other hosts, which may be further ahead. Finally
 // awaitLastPrimary decides whether to wait longer for the previous primary.
 //
-// If only the previous primary has not responded, the grace period counts from the first request. That node
-// had time to respond while the others waited for its lease to expire.
+// If the previous primary is the only host still pending, the grace period is measured from the start of the
+// call. The other voters had to wait for its lease to expire, so it has already had time to respond.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -146,11 +149,13 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	}
 	var (
 		answers []promote.Answer
-		// pending lists the voters whose first request has not finished yet. It omits the archive voter.
+		// pending lists the voting hosts whose first request has not finished yet. It omits the archive, even
+		// if the archive is a voter.
 		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
 		grace   <-chan time.Time
 		asked   = time.Now()
-		// Use the configured renewal interval, because adaptive timing may have lengthened the current one.
+		// The wait for slow voters delays the failover, so base it on the configured lease renewal interval.
+		// The interval in force may be longer, because it adapts to slow networks.
 		gracePeriod = d.c.config.Timing.Renewal / 2
 		timeout     = time.After(d.c.Patience())
 	)
@@ -187,15 +192,16 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	}
 }
 
-// positionResult is the outcome of one position request to one voter.
+// positionResult is the outcome of asking one voter for its database positions.
 type positionResult struct {
 	node   string
 	answer promote.Answer
 	err    error
 }
 
-// retryPositionRequest requests one voter's positions until the voter responds or has promised a higher
-// epoch. It sends the outcome of every attempt to results, blocking until that is received or ctx is done.
+// retryPositionRequest asks one voter for its database positions. It retries until the voter reports them, the
+// voter rejects this epoch ([promise.ErrPromised]), or ctx is done. It sends the outcome of each attempt to the
+// results channel.
 func (d *candidate) retryPositionRequest(ctx context.Context, node string, results chan<- positionResult) {
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
 		answer, err := d.requestPositions(ctx, node)
@@ -224,7 +230,9 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			close(d.selfFenced) // runs only once, because a successful request is not repeated
+			// The channel is closed only once, because the caller stops asking a voter for its positions after
+			// the first success.
+			close(d.selfFenced)
 		}
 		return answer, err
 	case archivevoter.Is(node):
@@ -253,8 +261,8 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 type positionRequest struct {
 	Epoch uint64     `json:"epoch"`
 	Line  state.Line `json:"line"`
-	// Recovered is the epoch of the last quorum-loss recovery in the candidate's state, or zero if there was
-	// none. Older versions omit the field.
+	// Recovered is the epoch of the last run of "lsnode recover" that the requesting node knows of, or zero if
+	// there was none. Older versions omit the field.
 	Recovered *uint64 `json:"recovered,omitempty"`
 }
 
@@ -268,10 +276,10 @@ type positionResponse struct {
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 
-// answerPosition returns this voter's database positions to a candidate. It first waits until the leases
-// that it granted to earlier primaries have expired or were given up. It then durably promises to reject
-// lower epochs, and only afterwards reads the positions. The alone flag skips the wait, and is set when
-// this node is the only voter.
+// answerPosition returns this voter's database positions to a candidate for primary. It first waits until the
+// leases that it granted to earlier primaries have expired or were given up. It then durably promises to reject
+// lower epochs, and only afterwards reads the positions. The alone argument skips the wait for leases. The
+// caller sets it when this node is the only voter.
 func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone bool) (promote.Answer, error) {
 	data := c.currentData()
 	if data == nil {
@@ -288,7 +296,8 @@ func (c *Cluster) answerPosition(ctx context.Context, r positionRequest, alone b
 		Full: c.diskFull()}, nil
 }
 
-// candidates converts the voters' responses, except a witness's, to entries of the failover record.
+// candidates summarizes the positions that each voter reported, for the failover history. It omits a witness,
+// which is a voter without databases.
 func (d *candidate) candidates(answers []promote.Answer) []state.Candidate {
 	differs := map[string]bool{}
 	for _, a := range answers {
@@ -301,7 +310,7 @@ func (d *candidate) candidates(answers []promote.Answer) []state.Candidate {
 	var all []state.Candidate
 	for _, a := range answers {
 		if d.c.State().IsWitness(a.Node) {
-			continue // a witness has no positions
+			continue // a witness stores no databases, so it has no positions
 		}
 		all = append(all, state.NewCandidate(a.Node, d.c.NameOf(a.Node), a.Positions, differs))
 	}

@@ -20,8 +20,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// Cluster is this node's membership in a cluster. Call [Open], then Bootstrap or Join if the node is new,
-// then Run, then Close, each once. The other methods are safe for concurrent use.
+// Cluster is this node's membership in a cluster. Call [Open] first. If the node is new, call Bootstrap or Join
+// next; Found can decide which. Then call Run, and finally Close. Call each of these methods once. The other
+// methods are safe for concurrent use.
 type Cluster struct {
 	config   Config
 	opened   time.Time
@@ -31,14 +32,14 @@ type Cluster struct {
 
 	rejoinPeers []string // addresses to rejoin through if "lsnode recover" excluded this node; otherwise nil
 	contacts    *succession.Contacts
-	// handOvers holds, by node ID, this node's last attempt to transfer its candidacy for primary to that
-	// node. Only Run's goroutine uses it.
+	// handOvers holds, by node ID, this node's last attempt to make that node primary by transferring Raft
+	// leadership. Only Run's goroutine uses it.
 	handOvers map[string]handOver
 	delayed   delays
 
 	// Open sets these fields after reading the data directory. They do not change afterwards.
 	*member.Member                // connections, Raft and the replicated state
-	Keys           *rotation.Keys // the tokens and their rotation
+	Keys           *rotation.Keys // the cluster's shared secret tokens and their rotation
 	founding       *founding.Founding
 	joining        *joining.Joining
 	voter          *promise.Voter
@@ -47,18 +48,20 @@ type Cluster struct {
 	adaptive       *adaptive.Controller
 
 	mu      sync.Mutex
-	role    Role             // guarded by mu
-	data    Data             // the argument of Run, nil when Run is not active; guarded by mu
-	current *primary         // set while Data.RunPrimary runs; guarded by mu
-	awaited *lastPrimaryWait // set while a candidate waits for the last primary; guarded by mu
-	// epochFloor is the highest epoch that a voter reported having promised to another candidate. This node's
-	// next candidacy must exceed it. Guarded by mu.
+	role    Role     // guarded by mu
+	data    Data     // the argument of Run, nil when Run is not active; guarded by mu
+	current *primary // set while Data.RunPrimary runs; guarded by mu
+	// awaited is set while this node delays its promotion until the previous primary reports its positions.
+	// Guarded by mu.
+	awaited *lastPrimaryWait
+	// epochFloor is the highest epoch for which a voter has rejected this node's attempt to become primary. The
+	// next attempt must use a higher epoch. Guarded by mu.
 	epochFloor uint64
 }
 
-// Open locks the data directory. If another process holds the lock, the error names it. If the directory
-// already belongs to a cluster, Open starts communicating with the other members. Otherwise [Cluster.Fresh]
-// is true, and the caller must call Bootstrap or Join next.
+// Open locks the data directory and returns this node's Cluster. If another process holds the lock, the error
+// identifies that process. If the directory already belongs to a cluster, Open starts communicating with the
+// other members. Otherwise [Cluster.Fresh] is true, and the caller must call Bootstrap or Join before Run.
 func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	config = config.withDefaults()
 	if err := config.validate(); err != nil {
@@ -123,11 +126,11 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 	return c, nil
 }
 
-// start loads the token, opens the port and starts serving RPCs. It generates a missing token only if
-// create is true.
+// start loads the cluster token, opens the port and starts serving RPCs. It generates a missing token only if
+// the create argument is true.
 func (c *Cluster) start(ctx context.Context, create bool) error {
 	if c.Raft != nil {
-		return nil // Cluster.Found has already called start
+		return nil // start has already run, for example in Cluster.Found
 	}
 	keys, err := c.Keys.Load(create)
 	if err != nil {
@@ -176,9 +179,8 @@ func (c *Cluster) Role() Role {
 	return c.role
 }
 
-// Promised returns the highest epoch of any candidate to which this node has agreed to report its database
-// positions. The node must not accept or acknowledge anything from a lower epoch. The value survives a
-// restart.
+// Promised returns the epoch below which this node must not accept or acknowledge anything. The node raises it
+// before reporting its database positions to a candidate for primary. The promise survives a restart.
 func (c *Cluster) Promised() uint64 { return c.voter.Promised() }
 
 // Heard records that the primary with the given ID was just heard from.
@@ -230,14 +232,15 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole is the only function that changes the role. It announces the role by gossip. It also logs the
-// change and calls Config.Observe, unless the role is unchanged and is not RoleFollower.
+// setRole changes this node's role and announces it by gossip. It logs the change and calls Config.Observe if
+// the role differs from the old one. For RoleFollower it always does so, because the primary may have changed.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role
 	c.role = role
 	c.mu.Unlock()
-	// A follower that stays a follower may have a new primary, so report that too.
+	// Log and report the follower role even if it is unchanged, because the node may now follow a different
+	// primary.
 	if role != old || role == RoleFollower {
 		c.logger.Info("role", "role", role, "was", old, "epoch", epoch, "reason", reason)
 		if c.config.Observe != nil {
@@ -248,7 +251,7 @@ func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.Notify()
 }
 
-// floor returns the epoch that the next candidacy must exceed.
+// floor returns the epoch that this node's next attempt to become primary must exceed.
 func (c *Cluster) floor() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

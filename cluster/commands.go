@@ -9,24 +9,27 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// AddDatabase registers a database through the leader. The change is committed on return.
+// AddDatabase registers a database through the Raft leader. The change is committed on return.
 //
 // If epoch is zero, AddDatabase only registers the name. Otherwise epoch must be that of this node's term as
-// primary, and the error wraps ErrStaleEpoch if that term has ended. If the term does not include the
-// database yet, the database starts empty in this term. Any commits to it from earlier terms then count as
-// diverged; a node that missed the promotion may hold such commits.
+// primary, and the error wraps ErrStaleEpoch if a later term has started.
+//
+// With a nonzero epoch, AddDatabase also starts the database empty in that term, unless the term already has a
+// start position for it. Commits to the database from earlier terms then count as diverged. A node that was
+// down when the term started may hold such commits.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
 
-// BeginDatabase is like [Cluster.AddDatabase] in this node's term, and also records the file name that the
-// database has on every node.
+// BeginDatabase registers a database like [Cluster.AddDatabase], and also records the file name that the
+// database has on every node. The epoch must be that of this node's term as primary.
 func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
 // NameFile records the file name that a database has on every node, without registering the database. The
-// change is committed on return. A leader that runs an older version discards the file name.
+// change is committed on return. A leader that runs an older version discards the file name and registers the
+// database instead.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }
@@ -48,8 +51,8 @@ func (c *Cluster) RecordOpened(ctx context.Context, o state.Opened) error {
 	return c.Propose(ctx, state.Command{Opened: &o})
 }
 
-// RecordQuarantined adds this node's quarantined commits to the record of the failover that discarded them.
-// The change is committed on return, and the call is idempotent.
+// RecordQuarantined notes in the failover history that this node has quarantined (set aside) commits that a
+// failover discarded. The change is committed on return, and the call is idempotent.
 func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) error {
 	q.Node, q.Name, q.Found = c.Self(), c.Name(), state.Wall(q.Found)
 	return c.Propose(ctx, state.Command{Quarantined: &q})
@@ -67,15 +70,16 @@ func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	return c.Propose(ctx, state.Command{BeginTask: &state.BeginTask{Task: t}})
 }
 
-// EndTask records the end of an attempt at a task. The change is committed on return.
+// EndTask records the end of an attempt at a task, which is a command that runs once per cluster. The change is
+// committed on return.
 func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 	e.At = time.Now().UTC()
 	return c.Propose(ctx, state.Command{EndTask: &e})
 }
 
-// NoteSent records how far this primary has delivered changed rows to sinks. On return the change is
-// committed and applied locally. A node of an older version would exit on reading the Raft log entry, so
-// the first such call fails unless every member confirms support.
+// NoteSent records how far this primary has delivered changed rows to sinks (external consumers). On return the
+// change is committed and applied locally. A node of an older version would exit on reading the Raft log entry.
+// So until the first delivery is recorded, the call fails unless every member confirms support.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {

@@ -54,8 +54,8 @@ type Config struct {
 	TimingQuiet time.Duration
 	// Nonvoter makes the node a read replica that does not vote. Default false.
 	Nonvoter bool
-	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
-	// Default 0.
+	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins, unless
+	// only that node has a full disk. Default 0.
 	Priority int
 	// NoPromote advertises to the other nodes that this node declines to be primary. If it is set,
 	// [Data.NoPromote] should return true as well. Default false.
@@ -65,10 +65,11 @@ type Config struct {
 	// witness. Default false.
 	Witness bool
 	// Lease, if set, is called with each new deadline until which this node may write as primary, in order. It
-	// is called with locks held and must not block. A change of voters proceeds only after the call returns.
+	// is called with locks held and must not block. If a change of voters moves the deadline, that change
+	// completes only after the call returns.
 	//
-	// The deadline is on CLOCK_BOOTTIME. A sole voter gets the largest Duration, even after its term has
-	// ended, because no other node can become primary.
+	// The deadline is on CLOCK_BOOTTIME. A sole voter gets the largest Duration, even after its term has ended,
+	// because no other node can become primary.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.
@@ -76,8 +77,9 @@ type Config struct {
 	// Archive lets the node's archive be the third voter of a two-host cluster. If it is nil, the archive
 	// cannot vote.
 	Archive Archive
-	// ArchivedRecovery, if set, returns the last run of "lsnode recover" that the archive records. This node
-	// uses it to detect that the cluster has continued without it. It is called only within Run.
+	// ArchivedRecovery, if set, reads from the archive whether "lsnode recover" was run on another node, and
+	// returns the newest such run. This node uses it to detect that the cluster has continued without it. It is
+	// called only while Run is active.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 	// Observe, if set, is called in order after each change of this node's role. It must not block.
 	Observe func(RoleChange)

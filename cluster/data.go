@@ -13,28 +13,31 @@ import (
 // time, and neither runs while the node is a candidate. The other methods may be called concurrently at any
 // time.
 type Data interface {
-	// Positions handles a candidate's position request. From the start of the call, nothing from a lower epoch
-	// may be logged, applied or acknowledged. The cluster has already made that promise durable
-	// ([Cluster.Promised]).
+	// Positions returns this node's database positions for a node that wants to become primary in the given
+	// epoch. From the start of the call, nothing from a lower epoch may be logged, applied or acknowledged. The
+	// cluster has already stored that promise on disk ([Cluster.Promised]).
 	//
-	// Positions returns each database's last durable position in this node's log, truncated to the timeline
-	// with [state.Line.Cut]. The log itself need not be truncated. Databases without any commits are omitted.
-	// The call is repeated if a response is lost.
+	// For each database, Positions returns the last durable position that belongs to the cluster's history, the
+	// line argument (see [state.Line.Cut]). Diverged commits after that position may stay in the local log.
+	// Databases without such a position are omitted. The call is repeated if a response is lost.
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
-	// Advance prepares the databases for this node's term. It fetches missing commits from the nodes that have
-	// them and quarantines commits that are off the timeline. On return, the log and the files are durably at
-	// the targets, and the files are still fenced. Advance returns each database's position, from which the
-	// term starts.
+	// Advance brings each database to its target position before this node becomes primary. It fetches missing
+	// commits from the nodes that have them. It quarantines (sets aside) local commits that are not part of the
+	// cluster's history, the line argument.
+	//
+	// On success, the transaction log and the database files are durably at the target positions, and the files
+	// still reject writes. Advance returns the position at which each database starts the new term.
 	Advance(ctx context.Context, epoch uint64, line state.Line,
 		targets map[string]promote.Target) (map[string]state.Position, error)
 
-	// RunPrimary runs this node's term as primary: it logs the epoch records, unfences the databases, and
-	// captures and ships commits. It writes only while the lease is valid.
+	// RunPrimary runs this node's term as primary. It logs the start of the epoch, opens the databases to
+	// writers, and captures and ships commits. It writes only while the lease is valid.
 	//
-	// When ctx is done, it stops immediately and fences all databases. It returns nil once no write transaction
-	// can start on any of them, and otherwise an error that names the unfenced databases. It may return nil
-	// earlier to resign. A sole voter ([Cluster.SoleVoter]) leaves its databases unfenced and also returns nil.
+	// When ctx is done, it stops immediately and fences all databases (makes them read-only). It returns nil
+	// once no write transaction can start on any of them. An error means that some databases may still be
+	// writable. It may return nil earlier to resign. A sole voter ([Cluster.SoleVoter]) leaves its databases
+	// writable and also returns nil.
 	RunPrimary(ctx context.Context, r PrimaryTerm) error
 
 	// Handover is called for a switchover while RunPrimary is running. It locks out writers, waiting only a
@@ -43,18 +46,20 @@ type Data interface {
 	// canceled. If it returns an error, writers are admitted again.
 	Handover(ctx context.Context, target string) error
 
-	// Follow replicates from the primary of one term until ctx is done. If it returns earlier with an error, it
-	// is called again after a pause.
+	// Follow replicates from the primary of one term until ctx is done. If it returns earlier, the cluster
+	// treats that as an error and calls it again after a pause.
 	Follow(ctx context.Context, t FollowerTerm) error
 
 	// CaughtUp reports, on a primary, whether a member may count as a voter: every acknowledged commit is
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect helps the given nodes to catch up, so that CaughtUp becomes true for them. Until release is
-	// called, each sync on the primary waits for a quorum and also for every given node that keeps up with
-	// replication. Without this wait, a steady stream of syncs would keep a node outside the quorum slightly
-	// behind. The release function may be called more than once.
+	// Expect helps the given nodes to catch up, so that CaughtUp becomes true for them.
+	//
+	// Normally the primary acknowledges a commit as soon as a quorum has it. Under steady writes, a slightly
+	// slower node would therefore always lack the newest acknowledged commit. Until the release function is
+	// called, the primary also waits for the given nodes, except those that already lag in replication. The
+	// release function may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -72,8 +77,8 @@ type DiskData interface {
 type PrimaryTerm struct {
 	Epoch uint64
 	Line  state.Line // the history of primaries and their start positions, including this term
-	// Start holds each database's position at the start of the term. A database that is missing has not started
-	// in this term; [Cluster.AddDatabase] starts it empty.
+	// Start holds each database's position at the start of the term. A database without an entry is not part of
+	// the term yet. [Cluster.AddDatabase] adds it to the term as an empty database.
 	Start map[string]state.Position
 	Lease Lease
 	// Stopped is when writes stopped on the previous primary, with a monotonic clock reading. It is zero if
@@ -81,8 +86,8 @@ type PrimaryTerm struct {
 	Stopped time.Time
 	// Chosen is true if the previous primary handed over to this node, with all its commits.
 	Chosen bool
-	// Voters returns the voters whose acknowledgements count. ok is false once no acknowledgement counts,
-	// because another node may be primary.
+	// Voters returns the voters whose acknowledgments of commits count toward a quorum. The ok result is false
+	// once another node may be primary. From then on no acknowledgment counts.
 	Voters func() (ids []string, ok bool)
 	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it
 	// did. It does so only if another voter can take over. If Abandon is nil, the lease cannot be given up.
@@ -99,13 +104,14 @@ type Reign = PrimaryTerm
 
 // FollowerTerm describes a follower's time under one primary.
 type FollowerTerm struct {
-	Epoch uint64 // the primary's epoch; zero if there has been no primary
+	Epoch uint64 // the primary's epoch; zero if there has been no primary or it is not known yet
 	// Primary is the primary's ID. It is empty if there is no primary, if the primary is not known yet, or if
 	// the last primary was this node itself. The databases then stay fenced and readable.
 	Primary string
-	// Line is the timeline: the history of primaries, including this one, and the positions at which their
-	// terms start. Local commits that are not on it have diverged. Line is empty while unknown. Otherwise it
-	// is never older than in an earlier call of [Data.Follow].
+	// Line is the cluster's history: the sequence of primaries up to the current one, and the database
+	// positions at which each took over. Local commits outside that history have diverged. Line is empty while
+	// it is unknown. Apart from that, successive calls of [Data.Follow] receive the same history or a newer
+	// one.
 	Line state.Line
 }
 
@@ -115,12 +121,15 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node needs commits that another node has, and that node
-// refuses to serve them. Typically that node cannot open its databases, because it does so only as primary or
-// follower, and there is no primary to follow. It should therefore become the candidate instead.
+// SourceError is returned by [Data.Advance] if this node needs commits from another node, the source, and the
+// source refuses to serve them.
+//
+// A node opens its databases only as primary or while it follows a primary. During an election the source may
+// therefore be unable to read its own commits. The cluster then tries to make the source primary instead of
+// this node.
 type SourceError struct {
 	Node string // ID of the node that has the commits
-	Err  error  // why it cannot serve them
+	Err  error  // why the source node did not serve the commits
 }
 
 // Error implements error.

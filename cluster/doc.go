@@ -1,7 +1,8 @@
-// Package cluster elects the primary and lets the nodes of a cluster find and call each other. It reaches
-// the databases only through the [Data] interface.
+// Package cluster elects the primary and lets the nodes of a cluster find and call each other. It reaches the
+// databases only through the [Data] interface.
 //
-// [Cluster.Run] runs one role at a time, each as a function call (role.go):
+// [Cluster.Run] runs one role at a time, each as a function call (role.go). A candidate is a Raft leader that
+// is preparing to become primary:
 //
 //	follower ──(Raft leader)──▶ candidate ──(promoted, lease held)──▶ primary
 //	Data.Follow                 Data.Positions, Data.Advance          Data.RunPrimary
@@ -9,44 +10,44 @@
 //	   └───────────────────────────┴─────(lease or leadership lost)──────┘
 //
 // This package holds the roles and the operations that callers request. Its subpackages do the rest:
-//   - member connects the nodes (RPC, gossip and Raft over one port with mutual TLS) and holds the
-//     replicated state.
+//   - member connects the nodes (RPC, gossip and Raft over one port with mutual TLS) and holds the replicated
+//     state.
 //   - founding chooses the node that bootstraps a cluster, and joining adds members.
 //   - lease holds the rules of the primary's lease, promise runs them, and adaptive adjusts the timing.
-//   - succession starts an election when the primary is unresponsive, and promote chooses the positions
-//     from which a new primary continues.
+//   - succession starts an election when the primary is unresponsive, and promote chooses the positions from
+//     which a new primary continues.
 //   - reconfig changes the voters, and lets the archive be the third voter of a two-host cluster.
 //   - rotation changes the cluster token.
 //   - recovery turns a stopped node into a single-node cluster after the quorum is lost.
 //
 // # Invariants
 //
-//   - At most one node may write at any instant, and each epoch has at most one primary. This depends only
-//     on the lease (package lease), never on Raft's timers.
-//   - A term starts only from positions that a quorum of voters has reported, each after durably promising
-//     to accept nothing from a lower epoch.
-//   - A candidate that has not heard from the last primary in that primary's term, since this process
-//     started, waits for its positions. It waits a few seconds or, if the quorum depends on a witness,
-//     until an operator removes that primary (lastprimary.go).
-//   - No node campaigns against a primary whose lease may still be renewed, unless Raft's own timeouts
-//     expire.
+//   - At most one node may write at any instant, and each epoch has at most one primary. This depends only on
+//     the lease (package lease), never on Raft's timers.
+//   - A primary's term starts only after a quorum of voters has reported its database positions. Each voter
+//     first promises durably to accept nothing from a lower epoch.
+//   - A candidate that has not heard from the last primary during its term, for example because of a restart,
+//     also waits for that primary's positions. It waits up to a few seconds. If the quorum depends on a witness
+//     (see below), it waits until that primary returns or an operator removes it (lastprimary.go).
+//   - No node campaigns against a primary whose lease may still be renewed, unless Raft's own timeouts expire.
 //   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two
 //     consecutive candidates always overlap.
-//   - A starting member neither votes nor promises until it has asked the others whether another process
-//     has its identity (package joining).
-//   - While failover is paused, only the last primary or the target of a switchover requests positions. Any
-//     other Raft leader tries to transfer leadership to one of them.
-//   - A witness is a voter without databases. It promises like any voter, but never counts as a replica and
-//     is never primary: if Raft elects it, it transfers leadership. It becomes a voter only when the other
-//     voters have all acknowledged commits (package reconfig).
-//   - Among nodes that are started with the same configuration, only the one that collects the durable
-//     votes of a majority bootstraps the cluster. Each node has one vote.
-//   - An epoch is reported as fenced only after [Data] has ended its term without an error, or if a quorum
-//     responded to the epoch's candidate and that candidate never became primary.
+//   - A restarting member neither votes nor promises until it has asked the others whether another process has
+//     its identity (package joining).
+//   - While failover is paused and the last primary is still a member, only that node or the target of a
+//     switchover requests positions. Any other Raft leader tries to transfer leadership to one of them.
+//   - A witness is a voter without databases. It promises like any voter, but never counts as a replica and is
+//     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
+//     has all the acknowledged commits (package reconfig).
+//   - Among nodes that are started with the same configuration, only the one that collects the durable votes of
+//     a majority bootstraps the cluster. Each node has one vote.
+//   - A node reports an epoch as fenced (closed to writes) in two cases. Either [Data] has ended the term
+//     without an error, or a quorum responded to the epoch's candidate and that candidate never became primary.
+//     If the node dies or hangs, its watchdog process can report in its place ([Spokesman]).
 //
-// An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask
-// each other whether a quorum has received no renewal (package succession). Raft's slower randomized
-// timeouts are the fallback.
+// An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask each
+// other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are
+// the fallback.
 //
 // # Token rotation
 //
@@ -58,13 +59,13 @@
 //	        and replaced its connections; the archive has proofs for both tokens
 //	retire  every node accepts only the new token and closes all other connections
 //
-// Any two members therefore always have a token that both accept. No phase depends on a particular leader
-// or on a clock: a node that crashes repeats the phase when it restarts. The rotation waits for absent
+// Any two members therefore have a token that both accept. No phase depends on a particular leader or on a
+// clock: a node that crashes repeats the phase when it restarts. By default the rotation waits for absent
 // members, and no node rejects the old token meanwhile.
 //
 // Handing the new token to any node that returns with the old one would defeat the rotation, because a late
-// node is indistinguishable from an attacker who stole the old token. Instead, the leave option skips
-// unresponsive members, and the operator copies the token to them. No node may join during a rotation: it
+// node is indistinguishable from an attacker who stole the old token. Instead, the operator can make the
+// rotation skip unresponsive members, and then copies the token to them. No node may join during a rotation: it
 // could miss a phase, and an attacker with the old token would receive the new one as a member.
 //
 // # Clocks and scope

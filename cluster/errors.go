@@ -5,8 +5,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is], whether the request was handled locally or forwarded to
-// another node. Packages member and state document them.
+// Errors that callers can test with [errors.Is]. Packages member and state document them. They also match when
+// another node returns them by RPC, except for ErrUpgrade, ErrNoToken, ErrTokenRefused and ErrNotFresh.
 var (
 	ErrNoPrimary    = member.ErrNoPrimary
 	ErrUnknownNode  = member.ErrUnknownNode

@@ -10,10 +10,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found decides which of several identically configured nodes bootstraps the cluster; expect is their number.
-// If begin is true, the caller should call [Cluster.Bootstrap], and otherwise [Cluster.Join]. Found retries
-// until the decision is made or ctx is done. All nodes need the same token, the same value of expect, and
-// peers through which they find each other.
+// Found decides which of several identically configured nodes bootstraps the cluster. The expect argument is
+// the number of those nodes. If the result is true, the caller should call [Cluster.Bootstrap], and otherwise
+// [Cluster.Join]. Found retries until the decision is made or ctx is done. All nodes need the same token, the
+// same node count, and peers through which they find each other.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
 		return false, fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -33,8 +33,8 @@ func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin 
 // ValidatePeer checks the syntax of a peer's address or name, without resolving it.
 func ValidatePeer(peer string) error { return discover.Validate(peer) }
 
-// Bootstrap creates a new cluster with this node as its only member, and generates a token if there is
-// none. Everything is durable on return. After a crash, calling it again with the same origin completes the
+// Bootstrap creates a new cluster with this node as its only member, and generates a cluster token if there is
+// none. Everything is durable on return. After a crash, calling it again with the same [Origin] completes the
 // bootstrap.
 func (c *Cluster) Bootstrap(ctx context.Context, from Origin) error {
 	if !c.Fresh() {
@@ -55,9 +55,9 @@ func (c *Cluster) Bootstrap(ctx context.Context, from Origin) error {
 }
 
 // Join adds this node to the cluster of the given peers, through any peer that responds. The peers have the
-// formats of package discover. Join retries until ctx is done or the node is rejected. On return the
-// membership is durable, and the node is a non-voter until it has caught up. Join can be repeated after a
-// crash.
+// formats of package discover. Join retries until ctx is done or the node is rejected. On success the
+// membership is durable. The node joins as a non-voter, and the primary may make it a voter once it has caught
+// up. Join can be repeated after a crash.
 func (c *Cluster) Join(ctx context.Context, peers []string) error {
 	if !c.Fresh() {
 		return fmt.Errorf("join cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -79,8 +79,8 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 // node dropped it from the cluster. Otherwise it returns nil.
 func (c *Cluster) RejoinPeers() []string { return c.rejoinPeers }
 
-// LivedThrough reports whether this node's cluster has had a primary from the given time until now, apart
-// from interruptions of up to a minute.
+// LivedThrough reports whether this node's cluster is known to have had a primary from the given time until
+// now. Interruptions of up to a minute are ignored.
 func (c *Cluster) LivedThrough(at time.Time) bool { return c.joining.LivedThrough(at) }
 
 // Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new

@@ -11,15 +11,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// lastPrimaryWait describes a local candidate's wait for the last primary's positions.
+// lastPrimaryWait describes this node's wait, before it becomes primary, for the previous primary to report its
+// database positions.
 type lastPrimaryWait struct {
-	node       string // the last primary's ID
-	indefinite bool   // no timeout, because the other nodes may lack the last primary's newest commits
+	node string // the last primary's ID
+	// indefinite is true if the wait for the previous primary has no timeout, because only that node may have
+	// the newest commits.
+	indefinite bool
 	cancel     context.CancelFunc
 }
 
-// Awaits returns the previous primary's ID if this node is a candidate that waits without a timeout for
-// that node, which may be the only one with the newest commits. Otherwise it returns "".
+// Awaits returns the previous primary's ID if this node cannot become primary until that node returns. This
+// happens when only the previous primary may have the newest commits. Otherwise Awaits returns "".
 func (c *Cluster) Awaits() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -48,12 +51,15 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 }
 
 // awaitLastPrimary waits for the last primary's database positions and adds them to answers. It waits only if
-// that primary is still a voter and this process never heard from it during its term. That happens, for
+// that primary is still a voter and this process granted it no lease renewal during its term. That happens, for
 // example, when this host restarts first after a power failure.
 //
-// If the responding replicas form a quorum, one of them followed the last primary for as long as it wrote, so
-// the wait is limited to a few seconds. If the quorum depends on a witness, which stores no data, the last
-// primary may be the only node with its newest commits. The wait then has no timeout.
+// The last primary needed a quorum to write, and any two quorums overlap. So if voters that store data form a
+// quorum of responses, one of them was in contact with that primary for as long as it wrote. The wait then ends
+// at the latest [member.StartTogether] after Open.
+//
+// If the quorum depends on a witness, which stores no data, the last primary may be the only node with its
+// newest commits. The wait then has no timeout.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c
@@ -96,7 +102,8 @@ func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positio
 	return answers, nil
 }
 
-// replicasFormQuorum reports whether the responding voters form a quorum without counting a witness.
+// replicasFormQuorum reports whether the responding voters form a quorum without counting a witness (a voter
+// that stores no databases).
 func (d *candidate) replicasFormQuorum(answers []promote.Answer) bool {
 	copies := 0
 	for _, id := range d.c.State().Keepers(d.voters) {

@@ -11,10 +11,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// Remove asks the primary to remove the member with the given name or ID. The change is committed on
-// return. The primary itself cannot be removed (ErrIsPrimary). The error wraps ErrNotCaughtUp if the
-// remaining voters could lose acknowledged commits. If a candidate is waiting for that member because it
-// was the last primary, the candidate proceeds without it.
+// Remove asks the primary to remove the member with the given name or ID. The change is committed on return.
+// The primary itself cannot be removed (ErrIsPrimary). The error wraps ErrNotCaughtUp if the remaining voters
+// could lose acknowledged commits.
+//
+// An election may be waiting for the previous primary to return. Removing that member lets the election proceed
+// without it.
 func (c *Cluster) Remove(ctx context.Context, node string) error {
 	n, ok := c.State().Find(node)
 	if !ok {
@@ -50,8 +52,9 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return nil
 }
 
-// addSuccessorVoter promotes another member to voter, so that this node, the sole voter, can leave. The
-// primary normally reduces two voters to one again. That is suspended until done is called.
+// addSuccessorVoter makes another member a voter, so that this node, the sole voter, can leave. The primary
+// normally demotes a second voter, because two voters are less available than one. That rule is suspended until
+// the returned function is called.
 func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -87,7 +90,7 @@ func (c *Cluster) successors(ctx context.Context) (heirs []consensus.Member) {
 	return heirs
 }
 
-// removeMember handles a removal request on the primary.
+// removeMember handles a removal request on the Raft leader. It fails unless this node is also the primary.
 func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	n, ok := c.State().Nodes[r.ID]
 	if !ok {
@@ -98,8 +101,8 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		// This node is not primary yet, and its election may be waiting for the node to be removed. End that wait.
-		// The caller retries the removal.
+		// This node is not primary yet. It may be delaying its promotion until the previous primary responds.
+		// If the request removes that node, end the wait. The caller retries the removal.
 		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}
@@ -107,8 +110,8 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 		return member.Empty{}, err
 	}
 	c.logger.Info("node was removed", "node", n.Name, "id", n.ID)
-	// The notification is best effort. A node that misses it learns of its removal when it next announces
-	// itself.
+	// Notifying the removed node is best effort. A node that misses the notice learns of its removal when it
+	// next announces itself to the leader.
 	notifyCtx, cancel := context.WithTimeout(ctx, c.Timing().Lease)
 	defer cancel()
 	if err := c.CallAddress(notifyCtx, member.At(n), methodRemoved, member.IDRequest{ID: r.ID}, nil); err != nil {

@@ -11,16 +11,17 @@ import (
 // RPC methods between nodes.
 const (
 	methodRenew      = "cluster.renew"      // primary to current and potential voters: renew the lease
-	methodPosition   = "cluster.position"   // candidate to every voter: report positions
+	methodPosition   = "cluster.position"   // sent by a candidate for primary to the voting hosts: report your database positions
 	methodPrepare    = "cluster.prepare"    // sent by the primary to a switchover target: prepare to become Raft leader
 	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
 	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
-	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports task commands
+	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
 	methodSent       = "cluster.sent"       // succeeds if the node's version supports state.Sent
 	methodRemoved    = "cluster.removed"    // sent by the leader to notify a node that it was removed
 )
 
-// registerHandlers registers all of this node's RPC handlers.
+// registerHandlers registers the RPC handlers of this package and of the components that Cluster runs. Package
+// member registers its own.
 func (c *Cluster) registerHandlers() {
 	c.Keys.Answer()
 	c.joining.Answer()
@@ -49,8 +50,9 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// A candidate sends renewals even before its promotion. Record contact with the current primary only if the
-			// sender has been promoted in this epoch.
+			// Remember that this process has heard from the current primary during its term. A node requests
+			// lease renewals even before its promotion, so check that the sender is already primary in this
+			// epoch.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

@@ -9,12 +9,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// pausedTransferInterval is how often a Raft leader tries to transfer leadership while paused failover
-// prevents its own promotion.
+// pausedTransferInterval is how often a Raft leader tries to transfer leadership when it may not become primary
+// itself because an operator has paused failover.
 const pausedTransferInterval = time.Second
 
-// Pause disables automatic failover until [Cluster.Resume]: only the last primary can be promoted.
-// Switchovers remain possible. The change is committed on return.
+// Pause disables automatic failover until [Cluster.Resume]. Meanwhile only the last primary can be promoted,
+// unless it is removed from the cluster. Switchovers remain possible. The change is committed on return.
 func (c *Cluster) Pause(ctx context.Context) error {
 	if p := c.State().Paused; p != nil {
 		return nil
@@ -25,8 +25,8 @@ func (c *Cluster) Pause(ctx context.Context) error {
 // Resume enables automatic failover again. The change is committed on return.
 func (c *Cluster) Resume(ctx context.Context) error { return c.setPause(ctx, nil) }
 
-// setPause commits a pause, or its end if p is nil, through the leader, which need not be primary. It
-// returns once the local state reflects the change.
+// setPause pauses automatic failover, or resumes it if p is nil. The change goes through the Raft leader, which
+// need not be primary. setPause returns once the local state reflects the change.
 func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	if err := c.Propose(ctx, state.Command{SetPause: &state.SetPause{Pause: p}}); err != nil {
 		return fmt.Errorf("set pause: %w", err)
@@ -72,8 +72,8 @@ func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	}
 }
 
-// allowDuringPause lets the target of a switchover be promoted although failover is paused. The caller
-// calls undo if the switchover fails.
+// allowDuringPause lets the target of a switchover be promoted although failover is paused. The caller calls
+// the returned function if the switchover fails.
 func (c *Cluster) allowDuringPause(ctx context.Context, target string) (undo func(), err error) {
 	p := c.State().Paused
 	if p == nil {

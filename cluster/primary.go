@@ -24,7 +24,8 @@ var (
 	errOvertaken      = errors.New("a node outside the cluster has reached a later epoch")
 )
 
-// termError is an error from [Data].RunPrimary, which means that some databases may not be fenced.
+// termError wraps an error from [Data].RunPrimary. Such an error means that some databases may still be
+// writable.
 type termError struct{ error }
 
 // Unwrap returns the underlying error.
@@ -44,7 +45,7 @@ type primary struct {
 	switches chan *switchRequest
 
 	voters       *reconfig.Voters
-	finish       context.CancelCauseFunc  // ends the term
+	finish       context.CancelCauseFunc  // ends this node's term as primary
 	stopRenewing context.CancelFunc       // stops renewing the lease
 	archive      *reconfig.ArchiveSession // renews the lease in the archive when the archive is needed as a voter
 }
@@ -54,8 +55,8 @@ type switchRequest struct {
 	ctx    context.Context // the requester's context
 	target string          // node ID
 	began  time.Time       // set just before writers are locked out
-	// buffered; receives the switchover's error, or nil once the target has all commits and leadership was
-	// transferred
+	// done receives the switchover's error, or nil once the target has all commits and Raft leadership was
+	// transferred. It is buffered.
 	done chan error
 }
 
@@ -66,8 +67,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// RunPrimary gets a separate context, so that its cancellation can be delayed. The goroutine below cancels
-	// it once ctx is done. On a sole voter it first waits for any membership change in progress.
+	// RunPrimary gets a separate context, which the goroutine below cancels once ctx is done. If this node is
+	// the only voter, the goroutine first lets any membership change finish. RunPrimary then sees the final
+	// voters when it decides whether to make the databases read-only.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -77,8 +79,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases writable when its term ends, so it must not gain other voters at the
-			// same moment. Wait for any membership change in progress. No new one can start, because ctx is done.
+			// A sole voter leaves its databases writable when its term ends. If other voters were added at that
+			// moment, one of them could become a second writer. So wait for any membership change in progress.
+			// No new change can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -169,9 +172,10 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond ends this node's term as primary and makes the next term's epoch exceed the given one. It is
-// used when a node reached that epoch outside this cluster. If this node is not primary, GoBeyond does
-// nothing. It always returns an error, which is ErrNoPrimary unless the Raft commit failed.
+// GoBeyond ends this node's term as primary and makes the next term's epoch exceed the given one. It is needed
+// when "lsnode recover" has split the cluster and the other part has archived commits in that epoch. If this
+// node is not primary, GoBeyond does nothing. It always returns an error, which is ErrNoPrimary unless the Raft
+// commit failed.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {

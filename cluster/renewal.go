@@ -16,26 +16,31 @@ import (
 type renewRequest struct {
 	Epoch uint64        `json:"epoch"`
 	Lease time.Duration `json:"lease"`
-	// Shorter means that the primary accepts a lease shorter than it requested. Older binaries do not set it:
-	// they ignore the response and assume the full Lease, so a voter must grant them all of it or refuse.
+	// Shorter is true if the primary accepts a shorter lease than it requested. Older binaries do not set it.
+	// They ignore the duration in the response, so a voter must either grant them the full requested duration
+	// or refuse.
 	Shorter bool `json:"shorter,omitempty"`
 }
 
 type renewResponse struct {
-	Lease time.Duration `json:"lease"` // the granted duration; zero from older binaries, which grant all or refuse
+	// Lease is the duration that the voter granted. Older binaries leave it zero, and either grant the full
+	// requested duration or refuse.
+	Lease time.Duration `json:"lease"`
 }
 
 // errReplica is returned instead of sending a lease renewal to a non-voting read replica, whose response
 // would not count toward a quorum.
 var errReplica = errors.New("a read replica does not grant leases")
 
-// openVoter loads this node's stored voter state and creates its timing controller.
+// openVoter loads the promises that this node has stored as a voter, and creates the controller that adapts the
+// lease duration.
 func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// Automatic timing does not know the cluster's lease duration until the replicated state is loaded or a
-	// renewal arrives. Start from the duration stored on disk.
+	// The cluster can adapt its lease duration to network delays. This node learns the current duration only
+	// when the replicated state is loaded or a renewal arrives. Until then, use the lease duration stored on
+	// disk.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -51,12 +56,13 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns the function that requests one node's grant of this epoch's lease. The function calls this
-// node's voter directly, and other nodes by RPC. It skips read replicas that are not voters, since there may
-// be many.
+// renew returns a function that asks one node to renew this primary's lease for the given epoch. The function
+// handles a request to this node locally, and calls other nodes by RPC. It skips read replicas that are not
+// voters, since there may be many.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		// Request no more than the duration stored on disk, which is how long this node waits after a restart.
+		// Request no longer a lease than the maximum that this node has stored on disk. After a restart, the
+		// node waits only that long for its earlier lease to expire.
 		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
@@ -73,9 +79,9 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	}
 }
 
-// grant handles a renewal on a voter and returns the granted duration. That is limited by the configured
-// timing and by the maximum duration stored on disk. If the primary does not accept a shorter lease, grant
-// fails instead of shortening it.
+// grant handles a primary's lease renewal on a voter and returns the granted duration. The duration is capped
+// by the configured timing and by the maximum lease that this voter has stored on disk. If the primary does not
+// accept a shorter lease, grant fails instead of shortening it.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

@@ -7,16 +7,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodResume is answered by every node that supports [state.ResumeDatabase].
+// methodResume is an RPC method that does nothing. A successful call shows that the node's version supports the
+// [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
-// ResumeDatabase records the position from which this primary continues a database that had no start position
-// in its promotion. The primary calls it before it logs the first record of its epoch for that database. It
-// does nothing if [state.Line.Resumable] rejects the position.
+// ResumeDatabase stores in the replicated state the position from which this primary continues a database. It
+// is needed if no start position was stored for the database when this node became primary. The primary calls
+// it before it writes to the database's transaction log in this epoch. It does nothing if
+// [state.Line.Resumable] rejects the position.
 //
-// A node of an earlier version would exit on reading the Raft log entry, so nothing is recorded unless every
-// member confirms support. Skipping the record is safe. Its only cost is that a replica that misses the whole
-// term may needlessly quarantine commits that the cluster has.
+// A node of an earlier version would exit on reading the Raft log entry, so nothing is stored unless every
+// member confirms support. Omitting the entry is safe. At worst, a replica that misses the whole term
+// needlessly quarantines commits that the cluster has.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

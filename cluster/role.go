@@ -20,9 +20,9 @@ import (
 // Role is a node's current function in the cluster.
 type Role string
 
-// The roles, as status shows them.
+// The roles, with the names that "lsnode status" shows.
 const (
-	RoleFenced    Role = "fenced"    // neither follows nor is a candidate or primary, for example because no primary is known
+	RoleFenced    Role = "fenced"    // has no active role, for example because no primary is known
 	RoleFollower  Role = "follower"  // follows a primary
 	RoleCandidate Role = "candidate" // the Raft leader before its promotion, or a sole voter that awaits its election
 	RolePrimary   Role = "primary"   // may write while its lease is valid
@@ -36,12 +36,12 @@ type RoleChange struct {
 	Reason    string // human-readable
 }
 
-// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member. In
-// the second case it returns [ErrRemoved], [ErrDropped], [ErrTwin] or [ErrUpgrade]. Run must be called only
-// once.
+// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member. In the
+// second case it returns [ErrRemoved], [ErrDropped], [ErrTwin] or [ErrUpgrade]. Run must be called only once.
 //
 // On return the node has given up its role and its lease. Its databases reject writes, unless it is the sole
-// voter or fencing them failed. Run returns the fencing error unless one of the errors above applies.
+// voter or making them read-only failed. Run returns the error from such a failure, but the errors above take
+// precedence.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data directory does not belong to a cluster yet; bootstrap or join first")
@@ -98,7 +98,8 @@ func (c *Cluster) runRole(ctx context.Context, data Data) error {
 	case c.Raft.IsLeader():
 		return c.lead(ctx, data)
 	case c.SoleVoter():
-		// No other node can become primary, so leave the databases as they are until Raft elects this node.
+		// No other node can become primary, so the databases need not be made read-only as on a follower. Wait
+		// until Raft elects this node.
 		c.setRole(RoleCandidate, 0, "the only voter is waiting for Raft")
 		if err := c.Raft.StandAlone(); err != nil {
 			return err
@@ -139,8 +140,8 @@ func (c *Cluster) follow(ctx context.Context, data Data) error {
 	return fmt.Errorf("follow in epoch %d: %w", term.Epoch, err)
 }
 
-// followerTerm returns the current term from the replicated state, or the zero value while that state may
-// be stale.
+// followerTerm returns the current primary, its epoch and the history of primaries from the replicated state.
+// It returns the zero value while that state may be stale.
 func (c *Cluster) followerTerm() FollowerTerm {
 	s, ok := c.Current()
 	if !ok {
@@ -148,7 +149,7 @@ func (c *Cluster) followerTerm() FollowerTerm {
 	}
 	t := FollowerTerm{Epoch: s.Primary.Epoch, Primary: s.Primary.Node, Line: s.Line()}
 	if t.Primary == c.Self() {
-		t.Primary = "" // the last primary was this node, so there is no node to follow
+		t.Primary = "" // the replicated state still names this node as primary, and a node cannot follow itself
 	}
 	return t
 }
@@ -171,7 +172,8 @@ func (c *Cluster) awaitTermEnd(ctx context.Context, term FollowerTerm) {
 	}
 }
 
-// lead runs the candidate role and, after a successful promotion, the primary role.
+// lead runs while this node is the Raft leader. It tries to promote the node and, if that succeeds, runs the
+// primary role.
 func (c *Cluster) lead(ctx context.Context, data Data) error {
 	leading := c.Raft.Leading()
 	if leading == nil {
@@ -189,8 +191,8 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	if err != nil {
 		return c.ignoreIfCanceled(ctx, err)
 	}
-	// Check for paused failover only now, because committing the candidacy has brought the local state up to
-	// date.
+	// An operator may have paused failover, which can forbid this node's promotion. Check that only now,
+	// because beginCandidacy has committed a Raft entry and so brought the local state up to date.
 	if !c.State().MayBePrimary(c.Self()) {
 		return c.leadWhilePaused(ctx, d.epoch)
 	}
@@ -215,7 +217,7 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	return c.serveTerm(ctx, d, t, targets, began)
 }
 
-// serveTerm promotes a candidate and runs its term. It starts renewing the lease before the promotion.
+// serveTerm promotes this node to primary and runs its term. It starts renewing the lease before the promotion.
 func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targets map[string]promote.Target,
 	began time.Time) error {
 	var wg sync.WaitGroup
@@ -248,13 +250,14 @@ func (c *Cluster) serveTerm(ctx context.Context, d *candidate, t *primary, targe
 		t.archive.Release(ctx)
 	}
 	if err == nil && errors.Is(cause, errResigned) {
-		return cause // return an error, so that Run pauses before the next attempt
+		return cause // return an error, so that Run pauses before this node tries to become primary again
 	}
 	return err
 }
 
-// promote advances the databases to their targets, commits the term and waits for the lease. It returns the
-// term's start positions.
+// promote makes this node the primary. It brings each database to the position given in the targets argument,
+// commits the promotion through Raft, and waits for the lease. It returns the positions at which the databases
+// start the new term.
 func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	targets map[string]promote.Target) (map[string]state.Position, error) {
 	start, err := d.data.Advance(ctx, d.epoch, d.timeline, targets)
@@ -285,12 +288,12 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm runs when this node's term as primary has ended. The err argument is nil if the databases are
-// closed to writers, and afterTerm then notifies the voters of that.
+// afterTerm notifies the voters and passes on Raft leadership after this node's term as primary has ended. A
+// non-nil err argument means that the databases may still be writable. The voters are then not notified.
 //
-// It then transfers Raft leadership to the switchover target, if there is one, and otherwise to any other
-// voter. Without a switchover, it keeps leadership if this node was re-elected meanwhile or a quorum-loss
-// recovery has replaced this cluster.
+// After a switchover, leadership goes to the switchover target. Otherwise it goes to any other voter, with two
+// exceptions. This node stays leader if Raft has re-elected it meanwhile, or if "lsnode recover" on another
+// node has replaced this cluster.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
@@ -315,11 +318,11 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		}
 		return errors.Join(err, transferErr)
 	}
-	// If leadership was lost and has been won again, keep it for the next term. A transfer could go to a node
-	// that has just resumed and is far behind.
+	// If this node lost Raft leadership and has already won it again, it stays leader and tries to become
+	// primary again. Transferring leadership could pick a node that has just resumed and is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// Also keep leadership if "lsnode recover" on another node has replaced this cluster. Another leader might
-	// not know that yet.
+	// Do not transfer leadership if "lsnode recover" on another node has replaced this cluster. A new leader
+	// might not know of the recovery, and could become primary of the obsolete cluster.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)

@@ -13,7 +13,7 @@ import (
 // successorSearch selects the target of one switchover, on the primary.
 type successorSearch struct {
 	term    *primary
-	leaving bool            // the primary is stopping or leaving, so it is not eligible
+	leaving bool            // the current primary is stopping or leaving, so it cannot stay primary
 	full    map[string]bool // whether a disk is full, by ID, for each voter that was queried
 }
 
@@ -42,10 +42,12 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose returns the switchover target: the wanted node if it is eligible, or the best node if wanted is
-// empty. If waitForBest is true and a better-ranked node is reachable but not caught up, choose fails instead
-// of picking a worse one. The better node may only seem behind, because a new primary hears from its
-// followers one by one.
+// choose returns the switchover target. That is the node in the wanted argument, if it can take over, or the
+// best-ranked node that can if the argument is empty.
+//
+// If waitForBest is true, choose fails rather than pass over a better-ranked node that is reachable but not
+// caught up. The caller then retries. Shortly after an election, such a node may be up to date but not have
+// reported to the new primary yet.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
@@ -80,8 +82,9 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	return "", errors.Join(errs...)
 }
 
-// check returns an error if a node is not eligible, or if its disk is full while an eligible node has free
-// space. The current primary counts as eligible unless it is leaving.
+// check returns an error if the given node cannot take over as primary. It also rejects a node with a full disk
+// if another possible primary has free space. The current primary counts as a possible primary unless it is
+// leaving.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
 	if err := s.term.checkEligible(node, voters); err != nil {

@@ -78,8 +78,8 @@ func TestGet(t *testing.T) {
 		if got, _ := get(t, s, "a/empty", 0, -1, -1); len(got) != 0 {
 			t.Errorf("empty: %d bytes", len(got))
 		}
-		// For the second round, reopen the cache as a new process would, and make the store fail so that reads must
-		// come from the cache.
+		// Before the second iteration, reopen the cache as a new process would. Also make the underlying store
+		// fail, so that reads must come from the cache.
 		memory.Inject(store.Fault{Kind: store.KindGet, Err: gone})
 		s = open()
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// RunAnchored checks that a file-based store returns [store.ErrNotMounted] while its directory is missing
-// or empty, and works again once the directory is back. s must store its files in the local directory path,
-// and must use the object "anchor" as the sign that its disk is mounted.
+// RunAnchored checks that a file-based store returns [store.ErrNotMounted] while its directory is missing or
+// empty, and works again once the directory is back. The path argument is the local directory in which s stores
+// its files. The store must treat an object named "anchor" as the sign that its disk is mounted.
 func RunAnchored(t *testing.T, path string, s store.Store) {
 	put := func(key string) error { return s.Put(t.Context(), key, store.Bytes([]byte("x")), store.Meta{"n": "1"}) }
 	expectUnavailable := func(when string) {

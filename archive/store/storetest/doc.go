@@ -1,4 +1,4 @@
-// Package storetest provides the conformance suite that every store.Store implementation must pass.
+// Package storetest provides a conformance suite for implementations of store.Store.
 //
 //	func TestConformance(t *testing.T) {
 //		storetest.Run(t, func(t *testing.T) (first, second store.Store) { … }, storetest.Options{})

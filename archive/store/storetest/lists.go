@@ -231,7 +231,8 @@ func (s suite) canceled(t *testing.T) {
 	expect(t, "read on", errors.Join(err, r.Close()), context.Canceled)
 }
 
-// failingBody is a body whose reads fail with errBroken once they pass the offset in the field good.
+// failingBody is an upload body of which only the first b.good bytes are readable. Reading further fails with
+// errBroken.
 type failingBody struct{ size, good int64 }
 
 var errBroken = errors.New("disk is broken")

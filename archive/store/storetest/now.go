@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// now checks that store.Now returns plausible, non-decreasing times (zero for a directory) and leaves at
-// most one object behind.
+// now tests store.Now, which reads the server's clock by writing a probe object. The times must be plausible
+// and must not decrease, and at most one probe object may remain. A store that is a file system directory must
+// return the zero time.
 func (s suite) now(t *testing.T) {
 	first, second := s.open(t)
 	var last time.Time
