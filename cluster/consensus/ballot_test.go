@@ -30,7 +30,7 @@ func openBoth(t *testing.T, dir string) (*ballots, *raftboltdb.BoltStore) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = store.Close() }) // may already be closed
+	t.Cleanup(func() { _ = store.Close() }) // the test may already have closed the store
 	b, err := openBallots(dir, store)
 	if err != nil {
 		t.Fatal(err)
@@ -59,7 +59,8 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// A write of the ballot file that is cut short by a crash leaves either the previous vote or the new one.
+// A crash in the middle of writing the ballot file, which holds Raft's term and vote, leaves either the
+// previous vote or the new one.
 func TestTornBallot(t *testing.T) {
 	dir := t.TempDir()
 	b, _ := openBoth(t, dir)
@@ -103,9 +104,9 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// Older versions of lsnode keep the term and vote in the Raft log store instead of the ballot file. A clean
-// shutdown copies the values there, so that a downgrade works. After the next upgrade, newer values in the
-// log store take precedence.
+// Raft's term and vote survive a downgrade and a later upgrade. Older versions of lsnode keep them in the Raft
+// log store instead of their own file (the ballot file). A clean shutdown therefore copies the values to the
+// log store. After the next upgrade, newer values in the log store take precedence.
 func TestBallotsOfVersionBefore(t *testing.T) {
 	dir := t.TempDir()
 	_, store := openBoth(t, dir)

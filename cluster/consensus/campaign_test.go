@@ -38,8 +38,8 @@ func TestCampaign(t *testing.T) {
 	w.apply("on we go", nodes...)
 }
 
-// A leader that does not know yet that it was replaced must not make another node campaign against the new
-// leader.
+// A leader that does not know yet that it was replaced cannot transfer leadership. The transfer would make its
+// target campaign against the new leader.
 func TestTransferByAFormerLeader(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -87,7 +87,8 @@ func TestStandAlone(t *testing.T) {
 	a.leadAlone()
 }
 
-// A candidate whose pooled connections date from before a voter's restart gets that vote in its first election.
+// A candidate wins its first election even if a voter has restarted, which breaks the candidate's pooled
+// connections to that voter.
 func TestCampaignAfterVoterRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -96,7 +97,8 @@ func TestCampaignAfterVoterRestart(t *testing.T) {
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	w.apply("all have the same log", nodes...)
 	w.awaitCommands([]string{"all have the same log"}, nodes...)
-	// Node "a" stops leading but keeps its idle connections to the others, which are stale once "c" restarts.
+	// Make node "a" a follower. It keeps the pooled connections that it opened as leader. Restarting node "c"
+	// below then breaks the pooled connections to "c".
 	if err := a.TransferTo(w.ctx(), "b"); err != nil {
 		t.Fatal(err)
 	}

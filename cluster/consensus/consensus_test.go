@@ -79,8 +79,8 @@ func TestLeaderDies(t *testing.T) {
 	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
-// A node that was down catches up after it restarts. Meanwhile the leader waits for it to respond, instead
-// of backing off as Raft does by default.
+// A node that was down catches up after it restarts. The leader should resume replication as soon as the node
+// responds, without Raft's usual back-off of up to ten seconds. The test does not measure that delay.
 func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -131,8 +131,8 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// A leadership transfer succeeds right after a change, when the target may not have acknowledged that change
-// yet.
+// A leadership transfer succeeds right after a command is committed, when the target may not have stored that
+// command yet.
 func TestTransferToOneBehind(t *testing.T) {
 	t.Parallel()
 	w := steady(t)
@@ -151,7 +151,7 @@ func TestTransferToOneBehind(t *testing.T) {
 	}
 }
 
-// A transfer to a dead node fails in bounded time, and the leader still accepts changes.
+// A leadership transfer to a dead node fails instead of hanging, and the leader still accepts commands.
 func TestTransferToTheDead(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -164,7 +164,9 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	apply("what c lacks") // Node c misses this entry, but has only just died and still counts as responsive.
+	// Node c misses this entry. It has only just died, so the leader still considers it a responsive transfer
+	// target.
+	apply("what c lacks")
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")
 		if err == nil {
@@ -236,7 +238,8 @@ func TestMembership(t *testing.T) {
 	w.apply("alone", nodes[1])
 }
 
-// A leader that loses its quorum steps down, and a pending change fails with ErrUnknown or ErrNotLeader.
+// A leader that loses its quorum steps down, and a command proposed to it fails with ErrUnknown or
+// ErrNotLeader.
 func TestMinority(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -291,7 +294,7 @@ func TestStrangersDisturbNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newWorld(t)
-	stranger := other.start("a") // with another token
+	stranger := other.start("a") // uses a different cluster token
 	for i := range 10 {
 		address := w.resolve(nodes[i%3].id)
 		if conn, err := stranger.mux.Dial(w.ctx(), address, consensus.Protocol); err == nil {

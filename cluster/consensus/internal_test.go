@@ -26,9 +26,9 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether the transport has a notifier for the given node's responses. The transport creates
-// one when the node first responds, or when a failed replication request starts to wait for the node. True
-// therefore does not prove that a request is waiting.
+// Awaits reports whether the transport has started to track responses from the given node. Tracking starts when
+// a failed replication request waits for the node, but also when the node first responds. So the result can be
+// true although no request is waiting.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()
@@ -123,7 +123,7 @@ func TestLogIsQuiet(t *testing.T) {
 	for range 100 {
 		logger.Error("failed to heartbeat to", "peer", "b", "error", errors.New("no route"))
 		logger.Error("failed to heartbeat to", "peer", raft.ServerAddress("c"), "error", errors.New("no route"))
-		logger.Warn("heartbeat timeout reached, starting election") // routine message, logged at debug level
+		logger.Warn("heartbeat timeout reached, starting election") // lsnode lowers this routine message to debug level
 		logger.Warn("election timeout reached, restarting election")
 		logger.Info("pipelining replication")
 		logger.Debug("votes", "needed", 2)
@@ -163,8 +163,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// awaitEntry does not block if an entry was stored between Raft's read of the log and the start of the
-// wait.
+// awaitEntry, which waits for a new log entry, returns immediately if that entry was stored just before the
+// call. Otherwise it waits for the full timeout.
 func TestEntryBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := notifyingLog{raft.NewInmemStore(), new(notify.Notifier)}

@@ -74,7 +74,7 @@ func openAlone(ctx context.Context, t *testing.T, dir string) (*consensus.Consen
 	return c, state
 }
 
-// After SIGKILL at any moment, every acknowledged command is present exactly once and in order.
+// After SIGKILL at a random moment, every acknowledged command is present exactly once and in order.
 func TestKilledWhileApplying(t *testing.T) {
 	t.Parallel()
 	seed := rand.Uint64()
@@ -101,7 +101,7 @@ func TestKilledWhileApplying(t *testing.T) {
 				_ = victim.Process.Kill()
 			}
 		}
-		_ = victim.Wait() // the error only reports the kill
+		_ = victim.Wait() // an error is expected, because the process was killed
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
 	defer cancel()

@@ -18,13 +18,15 @@ const maxSnapshot = 64 << 20
 // fsm adapts a [Machine] to Raft.
 type fsm struct {
 	machine Machine
-	// configIndex is the log index of the last committed membership change. After startup or the restore of a
-	// snapshot, it is 0 until a membership change is applied.
+	// configIndex is the log index of the last membership change that Raft has applied. It is 0 after startup
+	// and after a snapshot is restored, until Raft applies a membership change.
 	configIndex atomic.Uint64
-	logChanged  notify.Notifier // notified when a log entry is stored or applied, and when Raft is closed
+	// logChanged is notified when a log entry is stored, when a command or a membership change is applied, and
+	// when Raft is closed.
+	logChanged notify.Notifier
 
-	mu      sync.Mutex // held while the machine changes
-	applied uint64     // index of the last command applied since the start; guarded by mu
+	mu      sync.Mutex // held while Apply or Restore changes the state machine
+	applied uint64     // log index of the last command applied since startup; guarded by mu
 }
 
 var _ raft.ConfigurationStore = (*fsm)(nil)
@@ -74,7 +76,7 @@ func (f *fsm) Restore(r io.ReadCloser) (err error) {
 	return f.machine.Restore(data)
 }
 
-// snapshot is the encoded state, immutable.
+// snapshot is an immutable, encoded copy of the state machine's state.
 type snapshot []byte
 
 // Persist implements [raft.FSMSnapshot].

@@ -10,7 +10,7 @@ import (
 // Member is one node in Raft's configuration.
 type Member struct {
 	ID      string
-	Address string // "host:port" when the node was added or last announced a change
+	Address string // the node's "host:port" as recorded in the configuration
 	Voter   bool
 }
 
@@ -30,14 +30,14 @@ func (c *Consensus) Configuration() []Member {
 
 // voterCache holds the voter IDs of one configuration.
 type voterCache struct {
-	// servers is the configuration from which voters was computed. Raft allocates a new slice for each
-	// configuration, so comparing addresses detects a change.
+	// servers is the Raft configuration from which the voters field was computed. Raft allocates a new slice
+	// for each configuration, so a change shows in the pointer to the first element.
 	servers []raft.Server
 	voters  []string
 }
 
 // Voters returns the IDs of the voters in the newest configuration, committed or not. The caller must not
-// modify the result. It is cached because the lease check calls Voters for every transaction.
+// modify the result. The result is cached because every check of the primary's lease calls Voters.
 func (c *Consensus) Voters() []string {
 	r := c.ready.Load()
 	if r == nil { // Raft has not started yet.
@@ -85,9 +85,11 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 // Settled waits until all earlier log entries are applied, and returns the log index of the newest
 // configuration. It must be called on the leader.
 //
-// Pass the index to AddVoter, AddNonvoter, Demote or Remove. That call then fails if the membership changes
-// first, for example through an earlier call that timed out. The index is 0, which imposes no condition, if
-// no configuration has been applied since this node started or last restored a snapshot.
+// Pass the index to AddVoter, AddNonvoter, Demote or Remove to make that change conditional. The change fails
+// if the configuration has changed since Settled returned, for example through an earlier call that timed out.
+//
+// Settled returns 0 if this node has applied no configuration since it started or last restored a snapshot.
+// Passing 0 makes a change unconditional.
 func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err
@@ -95,18 +97,18 @@ func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	return c.fsm.configIndex.Load(), nil
 }
 
-// AddNonvoter adds a node that receives the log but does not vote, or updates its address. An existing
-// voter remains a voter. It must be called on the leader and returns once the change is committed. The
-// since argument is the expected configuration index from [Consensus.Settled], or 0 for any.
+// AddNonvoter adds a node that receives the log but does not vote, or updates its address. An existing voter
+// remains a voter. AddNonvoter must be called on the leader and returns once the change is committed. If the
+// since argument is not 0, it must match the log index of the newest configuration; see [Consensus.Settled].
 func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.changeMembership(ctx, "add non-voter", nodeID, func() raft.Future {
 		return c.raft.AddNonvoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
 	})
 }
 
-// AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on
-// the leader and returns once the change is committed. The since argument is the expected configuration
-// index, or 0 for any.
+// AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on the
+// leader and returns once the change is committed. If the since argument is not 0, it must match the log index
+// of the newest configuration; see [Consensus.Settled].
 func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.changeMembership(ctx, "add voter", nodeID, func() raft.Future {
 		return c.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
@@ -114,16 +116,17 @@ func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since 
 }
 
 // Demote turns a voter into a non-voter. It must be called on the leader and returns once the change is
-// committed. The since argument is the expected configuration index, or 0 for any.
+// committed. If the since argument is not 0, it must match the log index of the newest configuration; see
+// [Consensus.Settled].
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
 	return c.changeMembership(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))
 	})
 }
 
-// Remove removes a node from the configuration. It must be called on the leader and returns once the change
-// is committed. The removed node may never learn of it. A leader that removes itself steps down. The since
-// argument is the expected configuration index, or 0 for any.
+// Remove removes a node from the configuration. It must be called on the leader and returns once the change is
+// committed. The removed node may never learn of its removal. A leader that removes itself steps down. If the
+// since argument is not 0, it must match the log index of the newest configuration; see [Consensus.Settled].
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
 	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))

@@ -10,17 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// dedupPipeline suppresses AppendEntries requests that carry nothing new. Raft sends the commit index to
-// every peer every few milliseconds, even if it has not changed. On an idle host these messages and their
-// wakeups dominate the cost.
+// dedupPipeline drops redundant AppendEntries requests: those that carry neither entries nor a new commit
+// index. By default, Raft sends the commit index to every peer every 10 to 20 ms, even if it has not changed.
+// On an idle host, these messages and the wakeups that they cause dominate the CPU cost.
 //
-// A redundant request is still sent after a missed heartbeat, and otherwise once per resendInterval. That
-// lets a restarted peer learn the commit index and lets Raft detect a broken connection.
+// A redundant request is still sent after a failed heartbeat, and otherwise once per resendInterval. That lets
+// a restarted peer learn the commit index and lets Raft detect a broken connection.
 type dedupPipeline struct {
 	raft.AppendPipeline
-	resendInterval  time.Duration // minimum time between identical requests
+	// resendInterval is how long after sending a request the pipeline drops requests that carry nothing new. A
+	// failed heartbeat ends that period early.
+	resendInterval  time.Duration
 	logChanged      *notify.Notifier
-	heartbeatFailed *notify.Notifier // notified when a heartbeat fails
+	heartbeatFailed *notify.Notifier // notified when a heartbeat to this peer fails
 
 	responses chan raft.AppendFuture
 	closed    context.Context // canceled by Close
@@ -29,14 +31,20 @@ type dedupPipeline struct {
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	missed <-chan struct{} // closed when a heartbeat fails after the last request was sent
-	next   <-chan struct{} // closed by the next log change; nil until a request is suppressed
-	idle   int             // requests suppressed since the last log change
+	// missed is closed by the first heartbeat failure since the pipeline last sent a request.
+	missed <-chan struct{}
+	// next is closed when the local Raft log changes. It is nil until the pipeline first drops a redundant
+	// AppendEntries request.
+	next <-chan struct{}
+	// idle counts the AppendEntries requests that were dropped as redundant since the local Raft log last
+	// changed.
+	idle int
 }
 
-// idleThreshold is the number of suppressed requests, since the last log change, after which the pipeline
-// blocks Raft's replication goroutine to save wakeups. It is not zero because the commit index advances
-// shortly after an entry is stored, and a blocked goroutine would send the new index late.
+// idleThreshold is how many redundant AppendEntries requests a pipeline drops after the last log change before
+// it counts as idle. An idle pipeline blocks Raft's replication goroutine, which would otherwise keep waking up
+// with nothing to send. The threshold is not zero because the commit index advances shortly after an entry is
+// stored. A blocked goroutine would send the new index late.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -69,9 +77,10 @@ func (p *dedupPipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// forwardResponses passes responses to Raft until Close. After the first unsuccessful response it discards
-// the rest, because Raft stops reading then but may keep sending briefly. Unread responses would block Raft's
-// sender forever: the peer would receive nothing more, and the node could not shut down.
+// forwardResponses passes the peer's responses to Raft until Close. It discards all responses that follow the
+// first unsuccessful one. At that point Raft stops reading responses, but may still send a few requests. Unread
+// responses would block those requests forever: the peer would receive nothing more, and this node could not
+// shut down.
 func (p *dedupPipeline) forwardResponses() {
 	for consuming := true; ; {
 		select {
@@ -91,8 +100,8 @@ func (p *dedupPipeline) forwardResponses() {
 	}
 }
 
-// AppendEntries implements [raft.AppendPipeline]. It returns a nil future for a suppressed request, which
-// is safe because Raft only uses the futures that it receives from Consumer.
+// AppendEntries implements [raft.AppendPipeline]. If it drops the request because it carries nothing new, it
+// returns a nil future. That is safe because Raft only uses the futures that it receives from Consumer.
 func (p *dedupPipeline) AppendEntries(req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.resendInterval && !closed(p.missed) {
@@ -112,9 +121,10 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await is called for each suppressed request. It returns immediately until idleThreshold requests have
-// been suppressed since the last log change. After that it blocks Raft's replication to this peer until the
-// log changes, a heartbeat fails, or resendInterval has passed since the last request was sent.
+// await pauses Raft's replication to this peer while there is nothing to send. It is called for each request
+// that is dropped because it carries nothing new. After a log change, await does not block until it has been
+// called idleThreshold times. From then on it blocks until the log changes, a heartbeat fails, or
+// resendInterval has passed since the last request was sent.
 func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.logChanged.Next(), 0

@@ -50,7 +50,8 @@ type completedFuture struct {
 func (a completedFuture) Request() *raft.AppendEntriesRequest   { return a.req }
 func (a completedFuture) Response() *raft.AppendEntriesResponse { return a.resp }
 
-// Raft stops reading responses after an unsuccessful one. Its further requests must not block.
+// The pipeline keeps accepting requests after the peer has rejected one. Raft stops reading responses at that
+// point, so the pipeline must discard them. Otherwise the unread responses would block the next request.
 func TestPipelineAfterARefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPipeline(&narrowPipeline{answers: make(chan raft.AppendFuture)}, time.Second, new(notify.Notifier), new(notify.Notifier))
@@ -64,7 +65,8 @@ func TestPipelineAfterARefusal(t *testing.T) {
 	})
 }
 
-// New entries and commit indexes are sent immediately, and redundant requests only occasionally.
+// The pipeline sends new entries and new commit indexes immediately. It sends a request that carries nothing
+// new only occasionally.
 func TestSparingPipeline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wire := &countingPipeline{}
@@ -85,15 +87,16 @@ func TestSparingPipeline(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		send(1, 6)
 		send(0, 6)
-		// After a failed heartbeat even a redundant request is sent, because the peer may have restarted.
+		// After a failed heartbeat, the pipeline sends even a request with no entries and an unchanged commit
+		// index. The peer may have restarted and lost that index.
 		p.heartbeatFailed.Notify()
 		send(1, 6)
 		send(0, 6)
 	})
 }
 
-// While the log does not change, the pipeline blocks Raft's replication loop. It unblocks the loop as soon
-// as an entry is stored or a heartbeat fails.
+// An idle pipeline saves CPU time: while the log does not change, it blocks Raft's replication loop, so that
+// the loop rarely wakes up. It unblocks the loop as soon as an entry is stored or a heartbeat fails.
 func TestPipelineAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rest = 200 * time.Millisecond

@@ -21,8 +21,8 @@ func openStore(dir string) (*raftboltdb.BoltStore, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(dir, logFile),
 		BoltOptions: &bbolt.Options{
-			// The data directory lock already excludes other processes. This timeout only turns a mistake into an error
-			// instead of a hang.
+			// The lock on the data directory already keeps other processes away from this file. If the file is
+			// locked anyway, this timeout makes opening it fail instead of hang.
 			Timeout: 5 * time.Second,
 			// Rebuild the free list at startup instead of writing it with every commit.
 			NoFreelistSync: true,
@@ -120,15 +120,15 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 	return nil
 }
 
-// recoveryGap is how far a recovery advances the log index and the term. It is meant to exceed any progress
-// that the other nodes have made without this one.
+// recoveryGap is how far [Recover] advances the Raft log index and the term. It is meant to exceed any progress
+// that the other nodes have made without the recovered node.
 const recoveryGap = 1 << 20
 
 // skipAhead copies the newest snapshot to a much higher index and term, and raises this node's term to match.
-// This makes the leader send the recovered state to every node that still has entries of the old log.
+// As leader, this node then sends the snapshot to every node that still has the log from before the recovery.
 //
-// Raft assumes that entries with the same index and term are identical. Without the jump, a node with entries
-// from before the recovery, or from a leader unaware of it, could appear up to date.
+// Raft assumes that entries with the same index and term are identical. Without the jump, a node could appear
+// up to date although its entries predate the recovery or come from a leader that missed the recovery.
 func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()
@@ -147,7 +147,8 @@ func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnap
 		return err
 	}
 	defer func() { err = errors.Join(err, content.Close()) }()
-	// Write the term first: a node's term must never be lower than that of its snapshot.
+	// Store the new, much higher term before creating the snapshot in that term. A node's term must never be
+	// lower than that of its snapshot, even after a crash.
 	term := max(meta.Term, ballots.current.Term) + recoveryGap
 	if err := store.SetUint64([]byte(keyTerm), term); err != nil {
 		return err

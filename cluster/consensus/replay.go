@@ -2,8 +2,9 @@ package consensus
 
 import "github.com/hashicorp/raft"
 
-// CaughtUp reports whether the state machine has applied every command that this node knows to be committed. After
-// a start it is false until a leader has sent the commit index and Raft has replayed the log up to there.
+// CaughtUp reports whether the state machine has applied every command that this node knows to be committed.
+// After startup it is false until this node has learned the commit index and Raft has replayed the log up to
+// that index.
 func (c *Consensus) CaughtUp() bool {
 	committed := c.raft.CommitIndex()
 	if committed == 0 {
@@ -13,8 +14,8 @@ func (c *Consensus) CaughtUp() bool {
 	if snapshots, err := c.snapshots.List(); err == nil && len(snapshots) > 0 {
 		applied = snapshots[0].Index // List returns the newest snapshot first
 	}
-	// Use the state machine's applied index, because Raft's own also counts entries that are only queued for
-	// it.
+	// Use the index that the state machine has really applied. Raft's AppliedIndex also counts entries that are
+	// still queued for the state machine.
 	c.fsm.mu.Lock()
 	applied = max(applied, c.fsm.applied)
 	c.fsm.mu.Unlock()

@@ -28,7 +28,8 @@ func (l reservedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raf
 // StoreLogs implements [raft.LogStore].
 func (l reservedLog) StoreLogs(entries []*raft.Log) error {
 	err := l.LogStore.StoreLogs(entries)
-	_ = reserve(l.path) // fails while the disk is full, and is retried after the next append
+	// Preallocating disk space fails while the disk is full. The next append tries again.
+	_ = reserve(l.path)
 	return err
 }
 

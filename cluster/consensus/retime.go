@@ -12,12 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// timers holds the part of the timing that changes while Raft runs.
+// timers holds the Raft timeouts that can change while Raft runs.
 type timers struct {
 	current atomic.Pointer[Timing] // nil until Retime is called
 
-	mu        sync.Mutex // held while Raft's configuration changes
-	unhurried bool       // the election timeout is extended for the archive's vote; guarded by mu
+	mu sync.Mutex // held while Raft's timeouts are being changed
+	// unhurried is true while the election timeout is extended to allow for the slow archive voter (an object
+	// store that casts the third vote). It is guarded by mu.
+	unhurried bool
 }
 
 // timing returns the timing that is in force.
@@ -28,8 +30,8 @@ func (c *Consensus) timing() Timing {
 	return c.config.Timing
 }
 
-// Retime changes Heartbeat, Election, LeaderLease and Silence while Raft runs. The other fields keep their
-// configured values.
+// Retime changes the Heartbeat, Election, LeaderLease and Silence timeouts while Raft runs. Zero values select
+// the defaults. The other fields of t have no effect.
 func (c *Consensus) Retime(t Timing) error {
 	t = t.withDefaults()
 	if t.LeaderLease > t.Heartbeat || t.Heartbeat > t.Election {
@@ -38,8 +40,8 @@ func (c *Consensus) Retime(t Timing) error {
 	}
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
-	// Raft rejects a heartbeat timeout below the leader lease. So set a shorter lease before changing the
-	// heartbeat timeout, and a longer lease afterwards.
+	// Raft rejects a heartbeat timeout below the leader lease. So if the lease shrinks, set it before changing
+	// the heartbeat timeout. If it grows, set it afterward.
 	err := setLeaderLease(c.raft, min(t.LeaderLease, c.timing().LeaderLease))
 	c.timers.current.Store(&t)
 	if err = errors.Join(err, c.reloadLocked()); err == nil {
@@ -66,13 +68,13 @@ func (c *Consensus) reloadLocked() error {
 }
 
 // setLeaderLease changes LeaderLeaseTimeout on a running Raft instance, which hashicorp/raft's ReloadConfig
-// cannot do. If the timeout kept its startup value, a leader would step down after every stall of that
-// length, even after the other timeouts were raised.
+// cannot do. If the timeout kept its startup value, a leader would step down after every stall of that length,
+// even after the other timeouts were raised.
 //
 // Raft keeps its Config in an unexported atomic.Value and loads it for every check of the leader lease.
 // setLeaderLease stores a modified copy there, as ReloadConfig does for the other timeouts. The caller must
-// prevent concurrent reloads. If another version of the library changes the field's type, this function
-// returns an error; if it ignores the value, a test fails.
+// prevent concurrent reloads. If another version of the library changes the field's type, this function returns
+// an error. If that version ignores the stored value, TestRetimeExtendsLeaderLease fails.
 func setLeaderLease(r *raft.Raft, timeout time.Duration) error {
 	field := reflect.ValueOf(r).Elem().FieldByName("conf")
 	if field.IsValid() && field.Type() == reflect.TypeFor[atomic.Value]() {

@@ -16,8 +16,8 @@ const (
 	// spareTTL is how long a connection that was dialed in advance is retained if Raft does not use it. It is
 	// short because nothing checks whether the peer is still alive.
 	spareTTL = 5 * time.Second
-	// sparesPerPeer is how many connections a new leader needs to each voter: one for the vote and then
-	// heartbeats, and one for the log.
+	// sparesPerPeer is how many connections are dialed to each voter ahead of an election. A new leader needs
+	// one for the vote request and later heartbeats, and one for log replication.
 	sparesPerPeer = 2
 )
 
@@ -77,8 +77,8 @@ func (s *spares) close() {
 	s.all = nil
 }
 
-// Prepare dials the other voters in advance, so that an election in the next few seconds does not wait for
-// handshakes. It returns when all attempts have finished or ctx is done. Unreachable voters are ignored.
+// Prepare dials the other voting hosts in advance, so that an election in the next few seconds does not wait
+// for handshakes. It returns when all attempts have finished or ctx is done. Unreachable voters are ignored.
 func (c *Consensus) Prepare(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -11,12 +11,12 @@ import (
 const writeRetryDelay = 500 * time.Millisecond
 
 // retryingStableStore retries failed writes of the term and vote until they succeed. Raft panics if it cannot
-// write the term, so a full disk would otherwise crash the process, and with it the primary, repeatedly.
-// While it retries, the node takes no part in elections, but the rest of the process keeps running.
+// write the term, so a full disk would otherwise crash the process repeatedly, even on the primary. During the
+// retries the node takes no part in elections, but the rest of the process keeps running.
 //
-// If Close interrupts the retries, the write of a vote returns its error. The write of a term returns nil
-// although it failed, because Raft would panic on an error. Losing that term is safe, because this node has
-// not voted in it.
+// If [Consensus.Close] interrupts the retries, the write of a vote returns its error. The write of a term
+// returns nil although it failed, because Raft would panic on an error. Losing that term is safe, because this
+// node has not voted in it.
 type retryingStableStore struct {
 	raft.StableStore
 	logger *slog.Logger

@@ -109,8 +109,8 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 	}
 }
 
-// The ballots store intercepts the keys that Raft really uses: after an election, the ballot file has the
-// current term and a vote.
+// After an election, the ballot file contains the current Raft term and this node's vote. This shows that
+// lsnode's copies of Raft's unexported stable store keys, such as keyTerm, match the keys that Raft uses.
 func TestTermIsRaftsName(t *testing.T) {
 	ctx, c := openSingle(t, t.TempDir())
 	if err := c.Bootstrap(ctx); err != nil {

@@ -10,9 +10,10 @@ const (
 	staleWithin = 500 * time.Millisecond
 )
 
-// retryStale calls an idempotent request and retries it if it fails quickly, once for each connection that
-// may be pooled. Pooled connections to a peer that has restarted fail on first use. Raft asks for each vote
-// only once, so such a failure would delay the election by its timeout, which can be seconds.
+// retryStale sends an idempotent request and retries it as long as it fails quickly, at most once for each
+// connection that may be pooled. The reason is that pooled connections to a restarted peer fail on first use.
+// Raft requests each vote only once per election, so such a failure could cost an election timeout, which can
+// be seconds.
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()

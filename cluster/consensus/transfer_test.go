@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/consensus"
 )
 
-// A follower whose disk or state machine hangs still responds to heartbeats. After two failed transfers to
-// it, the leader still accepts changes, and a transfer succeeds once the follower recovers.
+// A failed leadership transfer to a hung follower does not disable the leader. The follower's state machine
+// hangs, but the follower still responds to heartbeats. After two failed transfers, the leader still accepts
+// commands. A transfer succeeds once the follower recovers.
 func TestTransferToOneThatHangs(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -36,8 +37,8 @@ func TestTransferToOneThatHangs(t *testing.T) {
 			c.list.mu.Unlock()
 		}
 	}()
-	// Apply more entries than Raft can queue for the blocked state machine of node c, so that its main loop
-	// hangs too.
+	// Apply more entries than Raft can queue for the blocked state machine of node c. Raft's main loop on that
+	// node then hangs as well.
 	for i := range 320 {
 		apply(fmt.Sprint(i))
 	}

@@ -23,10 +23,11 @@ type streamLayer struct {
 	mux         *mux.Mux
 	peerTimeout time.Duration
 	refuse      func(nodeID string) bool
-	started     <-chan struct{} // closed once Raft has started, so that the refuse function can be called
-	ready       <-chan struct{} // closed when this node may participate
-	closed      chan struct{}   // closed by Close, which is called once
-	spares      spares
+	// started is closed when Raft's startup has finished. The refuse function must not be called earlier.
+	started <-chan struct{}
+	ready   <-chan struct{} // closed when this node may participate in Raft
+	closed  chan struct{}   // closed by Close, which is called once
+	spares  spares
 }
 
 var _ raft.StreamLayer = (*streamLayer)(nil)
@@ -103,8 +104,8 @@ func (s *streamLayer) setUp(conn *mux.Conn) (net.Conn, error) {
 	return conn, nil
 }
 
-// addresses resolves a node ID for Raft's transport. The result combines the node's current address with
-// the ID that the peer must prove.
+// addresses resolves a node ID to a dial address for Raft's transport. The result contains the node's current
+// "host:port" and its ID, so that the connection fails if a different node answers.
 type addresses struct {
 	config   Config
 	fallback func(raft.ServerID) string // returns the node's address in Raft's configuration
@@ -136,27 +137,34 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // with another token.
 const keySeparator = "#"
 
-// peerTransport wraps Raft's network transport. It routes RPCs for the archive voter, restricts the
-// heartbeat fast path (see heartbeatRouter), and avoids Raft's replication back-off.
+// peerTransport wraps Raft's network transport. It routes RPCs for the archive voter (an object store that
+// casts the third vote). It also restricts which heartbeats bypass Raft's main loop (see heartbeatRouter), and
+// avoids Raft's replication back-off.
 //
 // Raft counts replication errors, and after a dozen it waits ten seconds between attempts. peerTransport
-// therefore withholds an error until the peer responds to a heartbeat. Raft then sees one error per outage
-// and retries immediately. Heartbeats continue meanwhile, at most half a heartbeat timeout apart. An error
-// is also released when the leadership ends or the peer is removed.
+// therefore blocks a failed replication request, and returns the error only when the peer responds to a
+// heartbeat again. Raft then sees one error per outage and retries promptly. Heartbeats continue meanwhile, and
+// Raft caps their back-off at half a heartbeat timeout. The request also returns when the leadership ends or
+// the peer is removed.
 type peerTransport struct {
 	*raft.NetworkTransport
-	member       func(raft.ServerID) (Member, bool)
-	started      time.Time
-	idleInterval time.Duration    // base delay that slows down heartbeats to non-voters, and requests that carry no new entries
+	member  func(raft.ServerID) (Member, bool)
+	started time.Time
+	// idleInterval is the base delay for reducing idle traffic. Each heartbeat to a non-voter is delayed by
+	// this much. The pause between AppendEntries requests that carry nothing new is also derived from it.
+	idleInterval time.Duration
 	logChanged   *notify.Notifier // notified when the local log changes
-	anyResponse  notify.Notifier  // notified when any peer responds
-	heartbeats   heartbeatRouter  // routes incoming heartbeats
-	archive      *archiveVoter    // handles RPCs for the archive voter
+	// anyResponse is notified when another host responds to a vote request or to an AppendEntries request that
+	// is not pipelined, such as a heartbeat.
+	anyResponse notify.Notifier
+	heartbeats  heartbeatRouter // routes incoming heartbeats
+	// archive handles the RPCs addressed to the archive voter (an object store that casts the third vote).
+	archive *archiveVoter
 
 	mu           sync.Mutex
 	leading      context.Context                    // canceled when this node stops being the leader; guarded by mu
 	responded    map[raft.ServerID]*notify.Notifier // notified when the peer responds or is removed; guarded by mu
-	lastResponse map[raft.ServerID]time.Time        // time of each peer's last response; guarded by mu
+	lastResponse map[raft.ServerID]time.Time        // when recordResponse was last called for each peer; guarded by mu
 	misses       map[raft.ServerID]*notify.Notifier // notified when a heartbeat to the peer fails; guarded by mu
 }
 
@@ -204,8 +212,9 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. For the archive voter it performs an ordinary append, which
-// always copies the snapshot and log from this node's disk.
+// InstallSnapshot implements [raft.Transport]. A request to the archive voter (an object store that casts the
+// third vote) is handled as an AppendEntries request, and the data argument is ignored. That suffices because
+// an append writes this node's newest snapshot to the store along with the log.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
@@ -249,7 +258,8 @@ func (t *peerTransport) throttleNonvoter(id raft.ServerID) {
 	}
 }
 
-// isHeartbeat reports whether req is a heartbeat, using the same fields as Raft's transport.
+// isHeartbeat reports whether req is a heartbeat: a request without entries, a previous log position or a
+// commit index. Raft's transport checks the same fields.
 func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && req.PrevLogTerm == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
@@ -270,7 +280,7 @@ func (t *peerTransport) silence(id raft.ServerID) time.Duration {
 	return time.Since(cmp.Or(t.lastResponse[id], t.started))
 }
 
-// respondedWithin reports whether the peer's last response is more recent than the given duration.
+// respondedWithin reports whether the peer has responded within the given duration before now.
 func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -278,7 +288,8 @@ func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) 
 	return ok && time.Since(at) < within
 }
 
-// wake unblocks all goroutines that are in t.wait for the peer.
+// wake unblocks the failed replication requests that are waiting for the peer to respond; see
+// peerTransport.wait.
 func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.
@@ -297,8 +308,9 @@ func (t *peerTransport) wait(id raft.ServerID) {
 	}
 }
 
-// setLeading sets the context that is canceled when this node stops being the leader. Failed replication
-// requests stop waiting for their peer at that point.
+// setLeading sets the context that is canceled when this node stops being the leader. The transport blocks a
+// failed replication request until the peer responds again, to avoid Raft's back-off. Canceling the context
+// unblocks those requests.
 func (t *peerTransport) setLeading(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

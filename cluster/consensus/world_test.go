@@ -116,7 +116,8 @@ func (w *world) start(id string) *node {
 		w.dirs[id] = w.t.TempDir()
 	}
 	n := &node{w: w, mux: m, list: &list{}, id: id}
-	pprof.Do(w.t.Context(), pprof.Labels(n.label()), func(context.Context) { // label the goroutines for heartbeatTargets
+	// Label this node's goroutines, so that heartbeatTargets can find them in a goroutine profile.
+	pprof.Do(w.t.Context(), pprof.Labels(n.label()), func(context.Context) {
 		n.Consensus, err = consensus.Open(consensus.Config{
 			Dir: w.dirs[id], Mux: m, Resolve: w.resolve, Ready: w.ready, Machine: n.list, Logger: w.log.Logger().With("node", id),
 			Timing: consensus.Timing{Heartbeat: w.heartbeat, Network: 10 * time.Second},
@@ -161,7 +162,7 @@ func (n *node) stop() {
 	_ = n.mux.Close()
 }
 
-// leadAlone makes a sole voter the leader and returns its leadership context.
+// leadAlone makes a sole voter the leader. It returns a context that is canceled when the leadership ends.
 func (n *node) leadAlone() context.Context {
 	n.w.t.Helper()
 	if err := n.StandAlone(); err != nil {

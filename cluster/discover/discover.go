@@ -18,14 +18,14 @@ import (
 // lookupTimeout limits one DNS lookup.
 const lookupTimeout = 5 * time.Second
 
-// ErrNotFound is wrapped when none of the peers currently resolves to an address.
+// ErrNotFound is wrapped by the error from [Expand] when none of the peers currently resolves to an address.
 var ErrNotFound = errors.New("no address found")
 
 // Resolver performs DNS lookups. [*net.Resolver] implements it. It must be safe for concurrent use.
 type Resolver interface {
 	// LookupHost returns all addresses of a host.
 	LookupHost(ctx context.Context, host string) ([]string, error)
-	// LookupSRV returns the records of a name; service and proto are empty.
+	// LookupSRV returns the SRV records of a name. This package passes empty service and proto arguments.
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, records []*net.SRV, err error)
 }
 

@@ -22,7 +22,8 @@ import (
 
 const (
 	MethodMeet = "cluster.meet" // requests a node's ID, its cluster ID and the cluster size that it expects
-	methodVote = "cluster.vote" // requests a node's vote for the sender to bootstrap the cluster
+	// methodVote asks a node to vote for the sender as the node that bootstraps the cluster.
+	methodVote = "cluster.vote"
 )
 
 // voteFile, in the data directory, records which node this node voted for to bootstrap the cluster. The
@@ -41,11 +42,14 @@ type vote struct {
 	Founder string `json:"founder"` // node ID
 }
 
-// MeetAnswer is the response to [MethodMeet]. It describes a node that may not be a member yet.
+// MeetAnswer is the response to [MethodMeet]. It describes the responding node, which may not belong to a
+// cluster yet.
 type MeetAnswer struct {
 	ID      string `json:"id"`
-	Cluster string `json:"cluster"` // cluster ID; empty if it has none yet
-	Expect  int    `json:"expect"`  // the number of nodes that the responding node expects for the bootstrap, or 0
+	Cluster string `json:"cluster"` // cluster ID; empty if the node is not a member yet
+	// Expect is the number of nodes with which the responding node expects to bootstrap the cluster, or 0 if it
+	// was not started with such a number.
+	Expect int `json:"expect"`
 }
 
 // voteRequest asks a node to vote for Founder to bootstrap the cluster.
@@ -54,16 +58,18 @@ type voteRequest struct {
 	Expect  int    `json:"expect"`
 }
 
-// founder is this node's state in the choice of the bootstrapping node. Each node has one durable vote and
-// the winner needs a majority, so there is at most one winner. To avoid a split vote, only the node with
-// the lowest ID requests votes, and only after it has seen all expected nodes.
+// founder holds this node's state while the nodes vote on which of them bootstraps the cluster. Each node has
+// one durable vote and the winner needs a majority, so there is at most one winner. To avoid a split vote, a
+// node starts to request votes only after it has reached all expected nodes, and only if it has the lowest ID.
 type founder struct {
 	member *member.Member
 	config Config
 	expect int
 
-	mu   sync.Mutex
-	vote string // ID of the node voted for, or empty; guarded by mu
+	mu sync.Mutex
+	// vote is the ID of the node that this node chose to bootstrap the cluster, or "" if it has not voted. It
+	// is guarded by mu.
+	vote string
 }
 
 // Config configures a [Founding].
@@ -74,21 +80,22 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Founding takes part in choosing the bootstrapping node, and serves the other nodes' requests. It is safe
-// for concurrent use.
+// A Founding represents this node in the vote on which node bootstraps a new cluster. It requests votes and
+// responds to the other nodes' requests. It is safe for concurrent use.
 type Founding struct {
 	member  *member.Member
 	config  Config
 	founder atomic.Pointer[founder] // nil until Begin
 }
 
-// New returns a member's Founding. It does not vote until Begin is called.
+// New returns a [Founding], through which the local node m helps choose the node that bootstraps the cluster.
+// The node casts no vote until [Founding.Begin] is called.
 func New(m *member.Member, config Config) *Founding {
 	return &Founding{member: m, config: config}
 }
 
-// Begin prepares this node to bootstrap a cluster together with others; expect is the total number of nodes.
-// It loads the node's earlier vote, if any. From then on the node can vote.
+// Begin allows this node to vote on which node bootstraps the cluster. It loads the node's earlier vote from
+// disk, if there is one. The expect argument is the total number of nodes, including this one.
 func (g *Founding) Begin(expect int) error {
 	f := &founder{member: g.member, config: g.config, expect: expect}
 	var err error
@@ -119,14 +126,17 @@ func (g *Founding) Run(ctx context.Context, peers []string) (begin bool, err err
 	}
 }
 
-// round polls each peer once, and requests votes if mayCampaign allows it. The first result is true if this
-// node has won and should bootstrap the cluster. The second is true if a peer already belongs to a cluster.
+// round makes one attempt to decide which node bootstraps the cluster. It polls the peers, and requests their
+// votes if this node may be a candidate. The first result is true if this node has won and should bootstrap the
+// cluster. The second is true if a peer already belongs to a cluster.
 func (f *founder) round(ctx context.Context, peers []string) (begin, joined bool, err error) {
 	addresses, err := discover.Expand(ctx, f.config.Resolver, peers)
 	if err != nil {
 		return false, false, err
 	}
-	met := map[string]string{f.member.Self(): ""} // addresses of the nodes without a cluster, by ID
+	// The met map holds the addresses of the nodes that are ready to bootstrap the cluster, by node ID. It
+	// includes this node, whose address is not needed.
+	met := map[string]string{f.member.Self(): ""}
 	var errs []error
 	for _, address := range addresses {
 		answer, err := f.meet(ctx, address)
@@ -165,8 +175,9 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 	return answer, err
 }
 
-// mayCampaign reports whether this node may request votes. A node that has already voted may do so only if it
-// voted for itself. Otherwise it must have met all expected nodes and have the lowest ID among them.
+// mayCampaign reports whether this node may request votes to bootstrap the cluster. The met argument holds this
+// node and the peers that it has reached. If this node has already voted, it must have voted for itself. If it
+// has not voted yet, it must have reached all expected nodes and have the lowest ID among them.
 func (f *founder) mayCampaign(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote
@@ -177,7 +188,8 @@ func (f *founder) mayCampaign(met map[string]string) bool {
 	return len(met) >= f.expect && slices.Min(slices.Collect(maps.Keys(met))) == f.member.Self()
 }
 
-// elect votes for this node and then requests the votes of the others.
+// elect votes for this node to bootstrap the cluster, and then requests the other nodes' votes. It returns an
+// error unless a majority agrees.
 func (f *founder) elect(ctx context.Context, met map[string]string) (begin, joined bool, err error) {
 	if err := f.grant(f.member.Self(), f.expect); err != nil {
 		return false, false, err
@@ -205,8 +217,8 @@ func (f *founder) elect(ctx context.Context, met map[string]string) (begin, join
 	return true, false, nil
 }
 
-// grant durably casts this node's vote for id. It fails if the node has voted for another node or expects a
-// different number of nodes.
+// grant durably casts this node's vote for the given node to bootstrap the cluster. It fails if this node has
+// voted for another node, or if the two nodes expect different cluster sizes.
 func (f *founder) grant(id string, expect int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -235,7 +247,7 @@ func readVote(dataDir string) (string, error) {
 	return v.Founder, err
 }
 
-// handleMeet returns this node's ID, its cluster and the number of nodes that it expects.
+// handleMeet returns this node's ID, its cluster ID and the cluster size that it expects.
 func (g *Founding) handleMeet() MeetAnswer {
 	answer := MeetAnswer{ID: g.member.Self()}
 	if f := g.founder.Load(); f != nil {
@@ -247,7 +259,8 @@ func (g *Founding) handleMeet() MeetAnswer {
 	return answer
 }
 
-// handleVote grants a vote, unless this node is already a member or Begin has not been called.
+// handleVote handles another node's request for a vote to bootstrap the cluster. It rejects the request if this
+// node is already a member or Begin has not been called, and otherwise lets founder.grant decide.
 func (g *Founding) handleVote(r voteRequest) error {
 	f := g.founder.Load()
 	if f == nil || g.member.InGossip() {
@@ -256,7 +269,8 @@ func (g *Founding) handleVote(r voteRequest) error {
 	return f.grant(r.Founder, r.Expect)
 }
 
-// End removes the vote file. Call it once the node is a member.
+// End removes the file that records this node's vote on which node bootstraps the cluster. Call it once this
+// node is a member.
 func End(dataDir string) error {
 	if err := os.Remove(filepath.Join(dataDir, voteFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("finish bootstrap: %w", err)

@@ -27,8 +27,8 @@ type Config struct {
 	Cluster string
 	// Advertise is the "host:port" at which other nodes reach this one. A host name is resolved once, by Open.
 	Advertise string
-	// Host is the fallback address if the name in Advertise cannot be resolved. If it is unset, Open fails in
-	// that case.
+	// Host is the IP address to advertise if the host name in Advertise cannot be resolved. If Host is unset,
+	// Open fails in that case.
 	Host netip.Addr
 	// Name is the node's display name. Default "".
 	Name string
@@ -39,8 +39,8 @@ type Config struct {
 	// Known returns the addresses of the expected nodes, as "host:port" or "ID@host:port". Those that are not
 	// alive are contacted periodically. Default none.
 	Known func() []string
-	// Probe is the interval between liveness probes. A dead node is detected after about four intervals.
-	// Default 500 ms.
+	// Probe is the interval between liveness probes. In a small cluster, a dead node is detected after about
+	// four intervals. Default 500 ms.
 	Probe time.Duration
 	// Rejoin is the interval between attempts to contact expected nodes that are not alive. Default 2 s.
 	Rejoin time.Duration

@@ -133,8 +133,8 @@ func (g *Gossip) announceLoop(ctx context.Context) {
 	for {
 		select {
 		case <-g.announce:
-			// UpdateNode waits until the update has been broadcast. If that times out, later state exchanges deliver
-			// it.
+			// UpdateNode waits until this node's new metadata has been broadcast. A timeout is harmless,
+			// because memberlist's periodic state exchanges also deliver the metadata.
 			g.members.publish(func() { _ = g.list.UpdateNode(time.Second) })
 		case <-ctx.Done():
 			return
@@ -159,14 +159,16 @@ func (g *Gossip) rejoinLoop(ctx context.Context) {
 	}
 }
 
-// join exchanges state with the node at address, unless it is this node or is already alive.
+// join exchanges gossip state with the node at the given address. It skips this node, nodes that already appear
+// alive, and malformed addresses.
 func (g *Gossip) join(address string) {
 	id, hostport, err := mux.SplitAddress(address)
 	if err != nil || id == g.config.Mux.NodeID() || id != "" && g.Alive(id) || id == "" && g.isKnown(hostport) {
 		return
 	}
 	if id != "" {
-		hostport = id + "/" + hostport // memberlist's syntax for the expected node name
+		// In memberlist's "NAME/HOST:PORT" syntax, NAME identifies the node that is expected at the address.
+		hostport = id + "/" + hostport
 	}
 	if _, err := g.list.Join([]string{hostport}); err != nil {
 		g.config.Logger.Debug("call node", "part", "gossip", "address", address, "error", err)
@@ -188,7 +190,8 @@ func (g *Gossip) Close() error {
 	}
 	g.closed = true
 	g.cancel()
-	err := g.list.Shutdown() // unblocks announceLoop and rejoinLoop if they are inside a memberlist call
+	// Shutdown also cancels any connection attempt in which rejoinLoop is blocked.
+	err := g.list.Shutdown()
 	g.wg.Wait()
 	if err != nil {
 		return fmt.Errorf("close gossip: %w", err)

@@ -74,7 +74,8 @@ func (w *world) get() []string {
 	return append([]string(nil), w.known...)
 }
 
-// until waits for ok to return true, checking only when n signals a change.
+// until waits for the ok function to return true. It calls the function once at the start, and again whenever n
+// signals a change.
 func (n *node) until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	timeout := time.After(2 * time.Minute)
@@ -111,7 +112,8 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 	want := gossip.Member{
 		ID: "b", Name: "name-b", Address: nodes[1].mux.Addr().String(), HTTP: "http-b", Version: "v0", Alive: true,
 	}
-	// Poll instead of checking once, because on a busy machine a live node may briefly be reported as dead.
+	// Wait for the expected state instead of checking once, because on a busy machine a live node may briefly
+	// be reported as dead.
 	nodes[0].until(t, fmt.Sprintf("%+v", want), func() bool {
 		got, _ := nodes[0].Member("b")
 		return got == want

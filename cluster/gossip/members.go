@@ -41,23 +41,25 @@ type meta struct {
 	DiskFull bool   `json:"f,omitempty"`
 }
 
-// members records memberlist's events and supplies this node's metadata. memberlist calls it while holding
-// its own lock, so these callbacks must not call back into memberlist.
+// members records memberlist's events and supplies this node's metadata. memberlist calls the event callbacks
+// while it holds its own lock, so they must not call back into memberlist.
 type members struct {
 	nodeID  string // ID of this node
 	logger  *slog.Logger
 	changed notify.Notifier
 
-	mu    sync.Mutex
-	self  meta                   // guarded by mu
-	alive map[string]incarnation // live process runs, by memberlist node name; guarded by mu
-	last  map[string]Member      // last known state by node ID; guarded by mu
+	mu   sync.Mutex
+	self meta // guarded by mu
+	// alive holds the node processes that gossip considers alive, by memberlist node name. After a restart, a
+	// node can have several entries. It is guarded by mu.
+	alive map[string]incarnation
+	last  map[string]Member // last known state by node ID; guarded by mu
 }
 
 // incarnation is one run of a node's process.
 type incarnation struct {
-	// at is the start time, in Unix nanoseconds on that node's clock. If several runs of a node appear alive, the
-	// latest one is reported.
+	// The at field is the time at which the process started gossiping, in Unix nanoseconds on that node's
+	// clock. If several processes of one node appear alive, the one that started last is reported.
 	at     int64
 	member Member
 }
@@ -189,8 +191,9 @@ func (m *members) setDiskFull(full bool) (changed bool) {
 	return changed
 }
 
-// publish calls update until memberlist reflects this node's current metadata, at most five times. Retries
-// are needed because memberlist can drop an update while it is refuting a false report of this node's death.
+// publish calls the update function until memberlist reflects this node's current metadata, at most five times.
+// Retries are needed because memberlist can drop an update while it is refuting a false report of this node's
+// death.
 func (m *members) publish(update func()) {
 	for range 5 {
 		update()
@@ -215,8 +218,8 @@ func (m *members) NodeMeta(limit int) []byte {
 	return data
 }
 
-// check returns an error if the metadata could exceed memberlist's size limit with the longest role and
-// epoch.
+// check returns an error if the metadata would exceed memberlist's size limit once it includes a role of
+// maximum length and a very large epoch.
 func (s meta) check() error {
 	s.Role, s.Epoch, s.DiskFull = strings.Repeat("x", maxRole), 1<<63, true
 	data, err := json.Marshal(s)

@@ -9,8 +9,8 @@ import (
 // decryptFailure is the message that memberlist logs when none of its keys can decrypt a message.
 const decryptFailure = "no installed keys could decrypt"
 
-// While keys are rotated one node at a time, all nodes can decrypt all messages. Afterwards, a node with
-// the old key is rejected.
+// While the gossip key is rotated one node at a time, all nodes can decrypt all messages. Afterward, a node
+// with the old key is rejected.
 func TestRekey(t *testing.T) {
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
@@ -54,7 +54,7 @@ func TestRekey(t *testing.T) {
 			heard(step.when)
 		}
 	}
-	// A node that passes TLS but still uses the old gossip key cannot join.
+	// A node with valid TLS credentials cannot join if it still uses the old gossip key.
 	late := w.start("late", "c1")
 	for _, n := range nodes {
 		n.eventually(t, "the latecomer calls", func() bool { return n.log.Contains(decryptFailure) })

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
-// transport carries memberlist's packets over the port's UDP socket, and its
-// streams over mutual TLS. memberlist encrypts both.
+// transport carries memberlist's packets over the node's UDP socket, and its streams over mutual TLS.
+// memberlist encrypts both.
 type transport struct {
 	mux       *mux.Mux
 	udp       net.PacketConn
@@ -54,8 +54,8 @@ func (t *transport) packetLoop() {
 	for t.ctx.Err() == nil {
 		n, from, err := t.udp.ReadFrom(buffer)
 		if err != nil {
-			// This is usually shutdown or a harmless ICMP error for an earlier packet. Sleep briefly so that a
-			// persistent error does not cause a busy loop.
+			// A read error usually means shutdown, or a harmless ICMP error for an earlier packet. Sleep
+			// briefly so that a persistent error does not cause a busy loop.
 			select {
 			case <-t.ctx.Done():
 			case <-time.After(time.Millisecond):
@@ -113,8 +113,8 @@ func (t *transport) DialTimeout(address string, timeout time.Duration) (net.Conn
 	return t.DialAddressTimeout(memberlist.Address{Addr: address}, timeout)
 }
 
-// DialAddressTimeout implements [memberlist.NodeAwareTransport]. If the address includes a member name, the
-// peer must prove the node ID in that name.
+// DialAddressTimeout implements [memberlist.NodeAwareTransport]. If the address includes a member name, which
+// starts with a node ID, the peer must authenticate as that node.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()

@@ -61,8 +61,8 @@ func Load(dataDir string) (*Identity, error) {
 	return id, nil
 }
 
-// ClusterOf returns the ID of the cluster to which a data directory belongs, or "" if the directory is new
-// or missing. It creates nothing.
+// ClusterOf returns the ID of the cluster to which a data directory belongs. It returns "" if the directory is
+// missing or belongs to no cluster. It creates nothing.
 func ClusterOf(dataDir string) (string, error) {
 	f, err := readFile(dataDir)
 	return f.Cluster, err
@@ -86,7 +86,8 @@ func readFile(dataDir string) (file, error) {
 	return f, nil
 }
 
-// save durably writes next and then updates id. op names the operation in errors.
+// save durably writes the given contents to identity.json, and then updates the copy in memory. The op argument
+// names the operation in errors.
 func (id *Identity) save(op string, next file) error {
 	if err := durable.WriteJSON(id.path, next, 0o600); err != nil {
 		return fmt.Errorf("%s: %w", op, err)

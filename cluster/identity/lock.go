@@ -39,7 +39,8 @@ func Acquire(dataDir, description string) (*Lock, error) {
 		err = lockError(f, dataDir, err)
 		return nil, errors.Join(err, f.Close())
 	}
-	// The text only appears in the error messages of other processes, so it is not fsynced.
+	// The description in the lock file only appears in the error messages of other processes, so it is not
+	// fsynced.
 	text := fmt.Sprintf("pid %d: %s\n", os.Getpid(), strings.ReplaceAll(description, "\n", " "))
 	if err := errors.Join(f.Truncate(0), writeAt(f, text)); err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", errors.Join(err, f.Close()))
