@@ -16,53 +16,69 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// Archive is the node's archive in its role as the third voter of a two-host cluster (package
-// archivevoter). Implementations must be safe for concurrent use.
+// Archive is the node's archive in its role as the third voter of a two-host cluster. That voter has no
+// process: its state is one record in the object store (package archivevoter). Implementations must be safe for
+// concurrent use.
 type Archive interface {
-	// Place identifies the object store that this node is configured with. The archive voter is used only in
-	// the store in which it was created. A record in any other store is a copy and may be outdated.
+	// Place identifies the object store that this node is configured with. When the archive acts as a Raft
+	// voter, its state is a record in one store. A node uses that record only in the original store, because a
+	// copy in another store may be outdated.
 	Place() string
-	// Open returns the store that holds the voter's record. An error explains why the archive cannot vote,
-	// permanently or for now.
+	// Open returns the object store in which the archive, acting as a Raft voter, keeps its state. An error
+	// explains why the archive cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil on a primary once the archive has every database. The archive voter then needs to
-	// store only the commits that follow.
+	// Ready returns nil if the archive can become a Raft voter. This node must be primary, and the archive must
+	// already contain every database that has commits. As a voter, the archive then needs to store only the
+	// later commits.
 	Ready() error
-	// Held returns the unarchived commits that the voter's record should hold while this node is primary. The
-	// old argument is what the record holds now, and the result must reach at least the same positions. Held
-	// must not block.
+	// Held returns the unarchived commits that the archive, acting as a Raft voter, should store while this
+	// node is primary. Its argument is the set of commits stored so far. The result must reach at least the
+	// same position in every database. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
-	// Drop deletes a former voter's record and all objects that belong to it.
+	// Drop deletes everything that the archive stored while it acted as the Raft voter with the given ID.
 	Drop(ctx context.Context, id string) error
 }
 
 // ArchiveConfig holds the dependencies of an [ArchiveVoter].
 type ArchiveConfig struct {
 	DataDir string
-	Name    string        // the node's name
-	Archive Archive       // nil if the archive cannot vote
-	Fenced  func() uint64 // returns the highest epoch in which no primary can write any more
-	Timing  member.Timing
-	Logger  *slog.Logger
+	Name    string  // the node's name
+	Archive Archive // nil if the archive cannot vote
+	// Fenced returns the highest epoch whose primary is known to have stopped writing.
+	Fenced func() uint64
+	Timing member.Timing
+	Logger *slog.Logger
 }
 
-// ArchiveVoter is this node's handle on the archive voter, which has no process of its own: the node acts
-// for it by reading and writing its record. It is safe for concurrent use.
+// ArchiveVoter is this node's handle on the archive voter, an object store that casts the third vote in a
+// two-host cluster. That voter has no process of its own. Its state is one record in the store, which the hosts
+// read and write on its behalf. An ArchiveVoter is safe for concurrent use.
 type ArchiveVoter struct {
 	member *member.Member
 	config ArchiveConfig
 	logger *slog.Logger
 
-	muted atomic.Bool // set while the voter is being added; Raft must not use it yet
+	// muted is set while this node adds the archive to the Raft configuration. Raft must not send requests to
+	// the archive until the other host has the new configuration.
+	muted atomic.Bool
 
-	mu       sync.Mutex
-	voter    *archivevoter.Voter // nil if there is no archive voter or this node cannot use its record; guarded by mu
-	saved    archivevoter.Saved  // content of the voter file in the data directory; guarded by mu
-	moved    bool                // the archive voter was created in another store than the configured one; guarded by mu
-	obstacle error               // why the archive does not vote although it should; guarded by mu
+	mu sync.Mutex
+	// voter reads and writes the state that the archive keeps as a Raft voter. It is nil if this node knows of
+	// no such state or cannot use it. Guarded by mu.
+	voter *archivevoter.Voter
+	// saved is what this node has stored in its data directory about the archive's role as a voter. Guarded by
+	// mu.
+	saved archivevoter.Saved
+	// moved is set if this node's archive location has changed since the archive was set up as a Raft voter.
+	// Guarded by mu.
+	moved bool
+	// obstacle is the reason why this node, as primary, could not add the archive as a Raft voter, or nil.
+	// Guarded by mu.
+	obstacle error
 }
 
-// OpenArchiveVoter loads the archive voter's saved identity, if any, from the data directory.
+// OpenArchiveVoter returns this node's handle on the archive voter (an object store that casts the third vote).
+// It loads that voter's saved identity, if any, from the data directory.
 func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, error) {
 	a := &ArchiveVoter{member: m, config: config, logger: config.Logger}
 	saved, err := archivevoter.Load(config.DataDir)
@@ -73,8 +89,9 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// adopt sets up access to the archive voter that saved describes. It leaves a.voter nil if there is no such
-// voter or no archive, or if the voter's record is lost or in another store.
+// adopt sets up access to the archive voter (an object store that casts the third vote) from its saved
+// identity. It leaves a.voter nil if the identity is empty or this node has no archive. It does the same if the
+// voter's stored state is marked as lost or is in a different store.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -96,7 +113,8 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the archive voter with the given ID, or nil if this node cannot use its record.
+// get returns the archive voter (an object store that casts the third vote) with the given ID, or nil if this
+// node has no access to that voter.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -106,9 +124,9 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// Speak passes the current archive voter to Raft, so that Raft's requests for that voter become reads and
-// writes of its record in the archive. While the archive votes, Speak also lengthens the election timeout, to
-// give the object store time to respond.
+// Speak tells Raft how to reach the archive voter (an object store that casts the third vote). Raft's requests
+// to that voter then become reads and writes in the store. While the archive votes, Speak also raises the
+// election timeout if necessary, to give the store time to respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("cannot adjust the election timeout for the archive voter", "error", err)
@@ -122,8 +140,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setObstacle records why the archive does not vote although it should, and logs each new reason. nil
-// clears it.
+// setObstacle records why the archive could not be added as a Raft voter, and logs each new reason. A nil error
+// clears the reason.
 func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -133,8 +151,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// voting returns the archive voter if it is a Raft voter and this node can use its record, and otherwise
-// nil.
+// voting returns the handle through which this node acts for the archive as a Raft voter. It returns nil if the
+// archive is not a voter in the Raft configuration, or if this node has no such handle.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -142,9 +160,9 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// learn waits until the replicated state has the archive voter with the given ID. It then durably saves the
-// voter's ID and key, and sets up access to the voter's record. Both hosts do this before the voter is
-// added to Raft.
+// learn prepares this node to use the archive voter (an object store that casts the third vote) with the given
+// ID. It waits until the replicated state lists that voter. It then durably saves the voter's ID and key, and
+// sets up access to the store. Each host of a two-host cluster does this before the voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote; start it with the same --archive", member.ErrInvalid,
@@ -170,15 +188,17 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run updates Raft's access to the archive voter, and this node's file about that voter, once per second
-// until ctx is done.
+// Run maintains this node's use of the archive voter (an object store that casts the third vote) until ctx is
+// done. Once per second, it passes the current voter to Raft and updates the voter's saved state in the data
+// directory.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		if v != nil && checked != id { // check once per process and voter that the record still exists
+		// Check that the archive still holds this voter's state. One conclusive read per voter ID is enough.
+		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
 			}
@@ -194,13 +214,15 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// maxNumberLag is how far the archive voter's record may advance before its sequence number is saved in the
-// data directory again. It limits disk writes.
+// maxNumberLag limits disk writes. When the archive acts as a Raft voter, each update of its state has a
+// sequence number. A node saves that number in its data directory again only after it has grown by
+// maxNumberLag.
 const maxNumberLag = 100
 
-// persist saves two facts about the archive voter's record in the data directory: its sequence number, at
-// intervals of maxNumberLag, and whether it is lost. It deletes the file once the cluster no longer has that
-// voter.
+// persist updates this node's file about the archive voter (an object store that casts the third vote). It
+// saves the sequence number of the voter's state when first known, and then whenever it has grown by
+// maxNumberLag. It also saves whether that state was deleted or rolled back. It deletes the file once the
+// cluster no longer has that voter.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -221,8 +243,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// Log only if the archive voter is in the Raft configuration. If it was not added yet, setObstacle reports
-	// the reason.
+	// Log the loss of the archive's voting state as an error only if the archive is already a Raft voter. A
+	// failure to add it as a voter is logged by setObstacle.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -241,17 +263,20 @@ func (a *ArchiveVoter) persist() error {
 	return nil
 }
 
-// lost reports whether this node can no longer use the archive voter with the given ID, because its record
-// was deleted or replaced, or is not in this node's archive.
+// lost reports whether this node cannot use the archive voter (an object store that casts the third vote) with
+// the given ID. That happens if the voter's stored state was deleted or replaced, or is not in this node's
+// archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask requests the archive voter's database positions for a candidate, in the given Raft term. It first waits
-// for the closed channel, which signals that this node's databases reject writes. If the other host is
-// responsive, Ask then waits up to hostResponseWait, because that host's response makes the request
-// unnecessary.
+// Ask requests the database positions of the archive voter (an object store that casts the third vote). The
+// caller is a candidate for primary in the given Raft term and epoch.
+//
+// Ask first blocks on its channel argument, which the caller closes once this node's databases reject writes.
+// While the other host is responsive, Ask then waits up to hostResponseWait. If that host reports its positions
+// in time, the archive's are not needed.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -280,13 +305,13 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	return promote.Answer{Node: id, Positions: held.Positions(), NoPromote: true}, nil
 }
 
-// hostResponseWait is how long a candidate waits for a live host's positions before it turns to the archive
-// voter.
+// hostResponseWait is how long a candidate for primary waits for a responsive host to report its database
+// positions. After that, the candidate requests the positions from the archive, which is the third voter.
 const hostResponseWait = 3 * time.Second
 
-// Quiet reads the archive voter's record and reports whether the other host neither holds the lease there
-// nor is being elected. A host calls it when it stops hearing from the primary. It returns false if the
-// record cannot be read.
+// Quiet is used in a two-host cluster in which the archive is the third voter. It reports whether the archive's
+// voting state shows that the other host neither holds the lease nor is being elected. A host calls it when it
+// stops hearing from the primary. It returns false if that state cannot be read.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -298,9 +323,9 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the unarchived commits in the archive voter's record, as this node last saw it. It returns nil
-// unless the record is from the current Raft term. It is meant for the Raft leader: a candidate that has the
-// voter's response, or a primary that needs the voter.
+// Held returns the unarchived commits that the archive stores as a Raft voter, as this node last saw them. It
+// returns nil unless the archive's voting state is from the current Raft term. Call it on the Raft leader,
+// either during its promotion to primary or while it depends on the archive's vote.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -314,13 +339,17 @@ func (a *ArchiveVoter) Held() archivevoter.Held {
 type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
-	Needed bool          // this node is primary, and its lease and syncs may depend on the archive voter
+	// Needed is true if this node is primary and may depend on the archive's vote to hold its lease and
+	// acknowledge commits.
+	Needed bool
 	Silent time.Duration // how long requests to the store have been pending or failing; otherwise 0
-	Err    error         // why the archive does not vote or this node cannot use it; otherwise the last request's error, if any
+	// Err explains why the archive is not a voter, or why this node cannot use its vote. Otherwise it is the
+	// error of the last request to the object store, if any.
+	Err error
 }
 
-// Status returns the archive voter's current status. The needed flag means that this primary's lease and
-// syncs may depend on the voter.
+// Status returns the current status of the archive as a Raft voter. Pass true if this node is primary and may
+// depend on the archive's vote to hold its lease and acknowledge commits.
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
@@ -340,7 +369,8 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	return vote
 }
 
-// errMoved means that this node's archive is no longer the one that holds the voter's record.
+// errMoved means that this node's archive location has changed since the archive became a Raft voter. The
+// voting state is still in the old location.
 var errMoved = fmt.Errorf("%w: this node's archive has changed since the archive became a voter", archivevoter.ErrLost)
 
 // lazyStore is a store that is opened on first use.
@@ -391,8 +421,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release removes this node's lease from the archive voter's record, and reports whether that is known to
-// have succeeded. Otherwise the lease there eventually expires.
+// release gives up the lease that the archive, as a Raft voter, granted to this node. It reports whether that
+// is known to have succeeded. A lease that is not released eventually expires.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

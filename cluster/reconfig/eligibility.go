@@ -9,13 +9,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// planWitnessVote decides whether the witness, a member without databases, should vote. It should only if the
-// number of other voters is even. Adding it to an odd number would enlarge the quorum without tolerating
-// another failure.
+// planWitnessVote decides whether the witness, a member without databases, should vote. The witness should vote
+// only if the number of other voters is even. Adding it to an odd number would enlarge the quorum without
+// tolerating another failure.
 //
-// The ready argument lists the members that are about to become voters. planWitnessVote returns that list,
-// with the witness appended if it should be added. The result surplus is the ID of a witness that should stop
-// voting.
+// The ready argument lists the members that are about to become voters. planWitnessVote returns that list, with
+// the witness appended if it should be added. The second result is the ID of a witness that should stop voting,
+// or "".
 func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
@@ -40,9 +40,12 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 	return ready, ""
 }
 
-// awaitEligible returns nil if a member can become a voter: it has recently granted the lease, and it has
-// every acknowledged commit. A witness stores no commits, so awaitEligible waits for the other voters to
-// catch up instead. Otherwise a lagging voter and the witness could form a quorum that lacks commits.
+// awaitEligible returns nil if a member can become a voter. The member must have recently accepted a renewal of
+// the primary's lease, and must have every acknowledged commit.
+//
+// A witness stores no commits. For a witness, awaitEligible waits until enough of the existing voters have
+// every acknowledged commit. Without that wait, a lagging voter and the witness could form a quorum that lacks
+// commits.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

@@ -25,12 +25,13 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect makes each sync wait not only for a quorum, but also for every given node that keeps up with
-	// replication, until release is called. The release function may be called more than once.
+	// Expect makes syncs (requests to make commits durable on a quorum) also wait for the given nodes. It skips
+	// nodes that are down or do not keep up with replication. The effect lasts until release is called, which
+	// may be done more than once.
 	Expect(nodes []string) (release func())
 }
 
-// Config identifies the primary's term for a [Voters].
+// Config holds the Raft term and the dependencies of a [Voters].
 type Config struct {
 	Term   uint64 // the Raft term
 	Keeper *promise.Keeper
@@ -39,8 +40,9 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Voters changes the cluster's voters and members during one term of a primary. Call Within first. After
-// that, the other methods are safe for concurrent use.
+// Voters changes the cluster's voters and members while this node is primary. Each term has its own Voters.
+// Call [Voters.Within] first, to set the context that ends with the term. After that, the other methods are
+// safe for concurrent use.
 type Voters struct {
 	member  *member.Member
 	term    uint64
@@ -52,16 +54,20 @@ type Voters struct {
 
 	termCtx context.Context // done once membership changes are no longer allowed; set by Within
 	mu      sync.Mutex      // held during a membership change
-	// leaving is set while this node hands over the primary role. The second voter of a two-voter cluster must
-	// not be demoted then.
-	leaving     atomic.Bool
-	lastCatchUp time.Time // when syncs last waited for prospective voters; used only by Run's goroutine
+	// leaving is set while this node hands over the primary role. A cluster with two voters normally demotes
+	// the follower to a non-voter. That must not happen during a handover.
+	leaving atomic.Bool
+	// lastCatchUp is when commit acknowledgements were last delayed so that lagging non-voters could catch up.
+	// Only Run's goroutine uses it.
+	lastCatchUp time.Time
 }
 
-// currentTiming returns this node's timing, adjusted to the cluster's timing level if it is automatic.
+// currentTiming returns this node's timing settings. If they are set to automatic, it adjusts them to the
+// cluster's current timing level.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
-// New returns the Voters of a term, and passes the current Raft configuration to the lease keeper.
+// New returns the Voters of a term. It passes the current Raft members to config.Keeper, which renews the
+// primary's lease with them.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
 		logger: config.Logger}
@@ -75,14 +81,15 @@ func (vs *Voters) Within(ctx context.Context) { vs.termCtx = ctx }
 // Done returns a channel that is closed once no more membership changes are allowed.
 func (vs *Voters) Done() <-chan struct{} { return vs.termCtx.Done() }
 
-// Settle waits for a change in progress, and blocks further changes until resume is called.
+// Settle waits for any membership change in progress to finish, and blocks further membership changes until
+// resume is called.
 func (vs *Voters) Settle() (resume func()) {
 	vs.mu.Lock()
 	return vs.mu.Unlock
 }
 
-// Leave marks this node as handing over its role, until the returned function is called. Meanwhile the
-// cluster keeps a second voter instead of demoting it.
+// Leave marks this node as handing over the primary role, until the returned function is called. A cluster with
+// two voters normally demotes the follower to a non-voter, but not during a handover.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
@@ -91,12 +98,13 @@ func (vs *Voters) Leave() (stay func()) {
 // Leaving reports whether this node is handing over its role; see [Voters.Leave].
 func (vs *Voters) Leaving() bool { return vs.leaving.Load() }
 
-// Change runs one membership change at a time, and then passes the new configuration to the lease keeper.
-// It returns [member.ErrNoPrimary] if the term has ended or the lease has expired.
+// Change runs the given callback to change the Raft membership, one change at a time. Afterwards it updates the
+// set of members with which the lease is renewed. It returns [member.ErrNoPrimary] if the term has ended or the
+// lease has expired.
 //
-// The callback receives a context that is canceled when the term ends, and the index of the current Raft
-// configuration. It must pass that index to Raft, which rejects the change if the configuration has changed
-// since.
+// The callback receives a context that is canceled when the term ends, and the log index of the current Raft
+// configuration (0 if unknown). It must pass that index to Raft. Raft rejects the change if the configuration
+// is no longer the one at a nonzero index.
 func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since uint64) error) error {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
@@ -144,11 +152,14 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 
 // FinishRemovals removes from the replicated state the members that are not in the Raft configuration. Such
 // members remain if an earlier primary was interrupted while removing or admitting them. They receive no Raft
-// traffic, and learn of their removal when they next announce themselves. Call FinishRemovals before any node
-// can join in this term.
+// traffic, and learn of their removal when they next contact the cluster.
+//
+// A new primary must call FinishRemovals before it admits any node.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
-		return // A primary is always a voter, so the Raft configuration must be unavailable. Remove nothing.
+		// A primary is always a voter. If this node is not listed as one, the Raft configuration could not be
+		// read, and every member would appear to be missing from it. Remove nothing.
+		return
 	}
 	members := vs.member.Raft.Configuration()
 	for id, n := range vs.member.State().Nodes {
@@ -163,11 +174,12 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf checks that the given voters can safely become the Raft configuration. Enough of them
-// ([state.Caught]) must have all acknowledged commits, so that every quorum includes such a voter. Otherwise
-// the error wraps [member.ErrNotCaughtUp].
+// MajorityOf checks that the given voters can safely become the Raft configuration. Every quorum must include a
+// voter that has all acknowledged commits. [state.Caught] computes how many such voters that takes. If there
+// are too few, the error wraps [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// Ignore the archive voter: every quorum with it also includes a host.
+	// Check only the hosts, not the archive voter (an object store that casts the third vote). Every quorum
+	// includes a host, so caught-up hosts are enough to preserve all commits.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	var behind []string
@@ -201,9 +213,12 @@ func (e tooFewCaughtUp) Error() string {
 		text, strings.Join(e.behind, " or "))
 }
 
-// AwaitCaughtUp retries the check function while it fails with [member.ErrNotCaughtUp], for up to one lease
-// duration plus three seconds. Under load, every node is slightly behind most of the time. It retries
-// [member.ErrUnreachable] for one lease duration, for a node that has just returned.
+// AwaitCaughtUp calls the check function repeatedly until it succeeds. It retries two kinds of error, and
+// returns any other immediately:
+//   - [member.ErrNotCaughtUp], for up to one lease duration plus three seconds, because under load every node
+//     is slightly behind most of the time.
+//   - [member.ErrUnreachable], for up to one lease duration, because a node that has just come back may still
+//     appear unreachable.
 func (vs *Voters) AwaitCaughtUp(ctx context.Context, check func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.currentTiming().Lease+3*time.Second)
 	defer cancel()
@@ -284,9 +299,10 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	return nil
 }
 
-// collectReady returns the members that can become voters now. If others are only lagging, it briefly makes
-// syncs wait for them, until release is called. Without that, a member might never catch up under continuous
-// syncs. The wait delays acknowledgements, so it happens at most once per catchUpInterval.
+// collectReady returns the members that can become voters now. Under continuous writes, a member might always
+// lack the newest acknowledged commit and never qualify. collectReady therefore briefly makes the primary wait
+// for such members before it acknowledges commits, until release is called. Because this delays clients, it
+// happens at most once per catchUpInterval.
 func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, lagging := vs.ready(members)
 	if len(lagging) == 0 || time.Since(vs.lastCatchUp) < catchUpInterval {
@@ -309,8 +325,9 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// Expect makes syncs also wait for the given nodes, as [Copies.Expect] does, but for no longer than
-// [ExpectAtMost]. A node that dies meanwhile thus cannot block syncs for long.
+// Expect makes the primary wait for the given nodes, in addition to a quorum, before it acknowledges commits;
+// see [Copies.Expect]. The effect ends when release is called or after [ExpectAtMost]. A node that dies
+// meanwhile thus cannot block acknowledgements for long.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
 	timer := time.AfterFunc(ExpectAtMost, end)
@@ -321,11 +338,12 @@ func (vs *Voters) Expect(nodes []string) (release func()) {
 }
 
 const (
-	// catchUpTimeout is how long collectReady waits for prospective voters, and catchUpInterval is the minimum
-	// time between such waits.
+	// catchUpTimeout is how long the primary waits for lagging non-voters to catch up, so that they can become
+	// voters. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
-	// ExpectAtMost limits how long syncs wait for nodes that their quorum does not need.
+	// ExpectAtMost limits how long the primary delays commit acknowledgements for nodes beyond a quorum. It
+	// delays them so that those nodes can catch up before a membership change.
 	ExpectAtMost = time.Second
 )
 
@@ -346,8 +364,9 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 	return ready, others
 }
 
-// AddVoter makes a member a voter, provided that it has recently granted the lease and has every
-// acknowledged commit. For a witness, enough of the other voters must have those commits instead.
+// AddVoter makes a member a voter. The member must have recently accepted a renewal of the primary's lease, and
+// must have every acknowledged commit. A witness stores no commits, so it is added only once enough of the
+// existing voters have them all.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
@@ -385,22 +404,25 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	return nil
 }
 
-// refresh passes the members of the newest Raft configuration, except the archive voter, to the Keeper that
-// renews the lease.
+// refresh updates the set of members with which the primary renews its lease, from the newest Raft
+// configuration. It omits the archive if that is a voter.
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
-		if !archivevoter.Is(m.ID) { // the archive voter's lease is renewed by ArchiveSession, not by the keeper
+		// Skip the archive if it is a voter. ArchiveSession renews the lease with the archive separately.
+		if !archivevoter.Is(m.ID) {
 			all = append(all, m.ID)
 		}
 	}
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters whose grants and acknowledgements count: those of the newest Raft
-// configuration, committed or not. The ok result is false once the Raft term differs from the one in which
-// this primary was elected. The configuration may then come from a later leader, and include voters that have
-// discarded commits they once acknowledged to this primary.
+// Counting returns the voters that count toward a quorum for the lease and for commits. These are the voters of
+// the newest Raft configuration, committed or not.
+//
+// The ok result is false once the Raft term differs from the one in which this primary was elected. The
+// configuration may then come from a later leader. Its voters may have discarded this primary's commits, so
+// their earlier acknowledgements prove nothing.
 func (vs *Voters) Counting() (ids []string, ok bool) {
 	// Read the voters before the Raft term. Raft learns of a later term before it receives that term's entries,
 	// so an unchanged term proves that the voters did not come from a later leader.

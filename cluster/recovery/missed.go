@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile, in the data directory, describes a quorum-loss recovery that excluded this node and that the
-// node knows of only from the archive. If "lsnode recover" is later run on this node, it chooses a higher
-// epoch than that recovery did, so that the archive accepts this node's commits.
+// missedFile is a file in the data directory. It records that the archive shows a quorum-loss recovery ("lsnode
+// recover") that excluded this node. If "lsnode recover" is later run on this node, it chooses a higher epoch
+// than the recorded one, so that the archive accepts this node's commits.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1
@@ -21,7 +21,8 @@ type missed struct {
 	Recovery state.Recovery `json:"recovery"`
 }
 
-// LoadMissed returns the recovery that [SaveMissed] stored, or the zero value.
+// LoadMissed returns the details of a quorum-loss recovery that excluded this node, as stored by [SaveMissed].
+// It returns the zero value if none is stored.
 func LoadMissed(dataDir string) (state.Recovery, error) {
 	var m missed
 	if err := durable.ReadJSON(filepath.Join(dataDir, missedFile), missedVersion, &m); err != nil {
@@ -30,7 +31,8 @@ func LoadMissed(dataDir string) (state.Recovery, error) {
 	return m.Recovery, nil
 }
 
-// SaveMissed durably stores a recovery that dropped this node. The zero value removes the record.
+// SaveMissed durably stores the details of a quorum-loss recovery ("lsnode recover") that excluded this node.
+// Passing the zero value deletes the stored details.
 func SaveMissed(dataDir string, r state.Recovery) error {
 	if stored, err := LoadMissed(dataDir); err == nil && stored.Epoch == r.Epoch {
 		return nil

@@ -120,9 +120,9 @@ func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, p
 	return member.DecodeError(r.client.CallParts(ctx, member.At(n), method, in, part, out))
 }
 
-// GoOnAlone makes this node the cluster's only member from its next start, with epochs above floor. The
-// other members are dropped ([member.ErrDropped]). The change is durable on return, and the call can be
-// repeated after a crash.
+// GoOnAlone makes this node the cluster's only member from its next start. All later epochs are higher than the
+// floor argument. The other members are dropped ([member.ErrDropped]). The change is durable on return, and the
+// call can be repeated after a crash.
 func (r *Recovery) GoOnAlone(floor uint64) error {
 	missed, err := LoadMissed(r.dataDir)
 	if err != nil {
@@ -150,7 +150,8 @@ func (r *Recovery) Close() error {
 	return errors.Join(append(errs, r.lock.Release())...)
 }
 
-// recoveredMachine is a state machine whose snapshot is the recovered state, whatever entries it applies.
+// recoveredMachine is a Raft state machine whose Snapshot method always returns the prepared post-recovery
+// state. The log entries that it applies do not affect the snapshot.
 type recoveredMachine struct {
 	*member.Machine
 	next *state.State

@@ -20,17 +20,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodTokens succeeds if the node's version supports token rotation.
+// methodTokens names a no-op RPC method. A successful call shows that the peer's version supports token
+// rotation.
 const methodTokens = "cluster.tokens"
 
 const (
 	// drainPollInterval is how often to check for connections that still use the old token.
 	drainPollInterval = 50 * time.Millisecond
-	// drainGrace is how long Raft, gossip and Config.Restartable connections may keep using the old token, to
-	// finish their requests.
+	// drainGrace is how long connections that clients reopen automatically may keep using the old token during
+	// a rotation, to finish their requests. It applies to Raft, gossip and the protocols in Config.Restartable.
 	drainGrace = 500 * time.Millisecond
-	// drainLimit is how long any connection may keep using the old token before it is closed. It allows for the
-	// longest calls.
+	// drainLimit is how long a token rotation waits for this node's connections to stop using the old token.
+	// The remaining ones are then closed. It matches the longest RPC timeout.
 	drainLimit = time.Minute
 )
 
@@ -38,7 +39,8 @@ const (
 type Config struct {
 	DataDir string
 	Token   secure.Token // the configured token; defaults to the one in the data directory
-	// The remaining fields are documented in package cluster's Config.
+	// Rekeyed, CloseIdle and Restartable are documented on the fields of the same names in package cluster's
+	// Config.
 	Rekeyed     func(tokens []secure.Token)
 	CloseIdle   func()
 	Restartable []string
@@ -52,10 +54,12 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// held is the stored progress of token rotations, with the additional accepted tokens. After Load, only
-	// Run's goroutine uses it.
-	held  secure.Held
-	given bool // Load stored the configured token in a data directory without a cluster
+	// held is this node's token rotation state, as stored in the data directory. It includes the last completed
+	// step and the extra tokens accepted from peers. After Load, only Run's goroutine uses it.
+	held secure.Held
+	// given is set if Load saved the configured token to the data directory before this node belonged to a
+	// cluster.
+	given bool
 }
 
 // New returns a member's Keys.
@@ -77,11 +81,11 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	return k.keys, err
 }
 
-// Given reports whether Load stored the configured token in a data directory that did not belong to a
-// cluster yet.
+// Given reports whether Load saved the configured token to the data directory before this node belonged to a
+// cluster. If the cluster then refuses that token, the joining node deletes the saved copy.
 func (k *Keys) Given() bool { return k.given }
 
-// Answer registers the feature probe for token rotation.
+// Answer registers the no-op RPC method that other nodes call to check that this node supports token rotation.
 func (k *Keys) Answer() { k.member.Know(methodTokens) }
 
 // loadToken returns the token that this node uses, and ensures that it is stored in the data directory.
@@ -145,8 +149,9 @@ func (k *Keys) Run(ctx context.Context) {
 	}
 }
 
-// followTokens applies the tokens in the replicated state to this node, and confirms the current phase. It
-// ignores a state that is older than what the node has already applied, as during Raft's log replay after a
+// followTokens switches this node to the tokens that the replicated state specifies. During a token rotation,
+// it then confirms to the cluster that this node has completed the rotation's current phase. It ignores a
+// replicated state that is older than the node's last completed step, as during Raft's log replay after a
 // start.
 func (k *Keys) followTokens(ctx context.Context) error {
 	s := k.member.State()
@@ -158,7 +163,9 @@ func (k *Keys) followTokens(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if use.IsZero() { // the state refers to a rotation from before this node joined
+	// This node has none of the tokens that the replicated state names, as when Raft replays a rotation from
+	// before this node joined. There is nothing to apply.
+	if use.IsZero() {
 		return nil
 	}
 	if err := k.applyTokens(use, accept, t.Serial); err != nil {
@@ -181,8 +188,8 @@ func (k *Keys) followTokens(ctx context.Context) error {
 		Node: k.member.Self()}})
 }
 
-// tokensFor returns the token to use and the other tokens to accept, according to the state. The first
-// result is zero if this node has none of the tokens that the state names.
+// tokensFor returns the token to use and the other tokens to accept, according to t, the cluster's replicated
+// token state. The first result is zero if this node has none of the tokens that t names.
 func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Token, err error) {
 	r := t.Rotation
 	if r == nil {
@@ -246,9 +253,9 @@ func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint6
 	return nil
 }
 
-// drain replaces the connections that this node opened with the old token, letting requests in progress
-// finish. It returns when none is left, the rotation has moved on, or ctx is done. After drainLimit it
-// closes the remaining connections and returns.
+// drain replaces the connections that this node opened with the old token, letting requests in progress finish.
+// It returns when no such connection is left, the token rotation advances to another step, or ctx is done.
+// After drainLimit it closes the remaining connections and returns.
 func (k *Keys) drain(ctx context.Context, serial uint64) {
 	began := time.Now()
 	tick := time.NewTicker(drainPollInterval)

@@ -12,13 +12,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// RotateToken changes the cluster's token to next, or to a generated token if next is zero. It returns the
-// new key ID once every node uses that token and accepts no other. It may be called on any node.
+// RotateToken replaces the cluster's token with the given one, or with a generated one if the given token is
+// zero. It returns the new key ID once every node uses that token and accepts no other. It may be called on any
+// node.
 //
-// If a rotation is in progress, RotateToken waits for it, provided that next is zero or that rotation's
-// token. If ctx is done first, the rotation continues in the background. A rotation waits for absent
-// members. If leave is true, it skips the members that do not respond now, and the operator must give them
-// the new token.
+// If a rotation is already in progress, RotateToken waits for it, provided that the given token is zero or is
+// that rotation's new token. If ctx is done first, the rotation continues in the background.
+//
+// A rotation waits for absent members. If the leave argument is true, it skips the members that do not respond
+// now, and the operator must give them the new token.
 func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (keyID string, err error) {
 	to, err := k.beginRotation(ctx, next)
 	if err == nil && leave {
@@ -67,8 +69,8 @@ func (k *Keys) beginRotation(ctx context.Context, next secure.Token) (to string,
 	return to, nil
 }
 
-// leaveBehind lets the rotation continue without the members that have not confirmed the phase and do not
-// respond.
+// leaveBehind lets a token rotation continue without unresponsive members. It probes the members that the
+// rotation is still waiting for, and skips those that do not respond.
 func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 	s := k.member.State()
 	var waited []state.Node
@@ -98,8 +100,8 @@ func (k *Keys) leaveBehind(ctx context.Context, to string) error {
 	return k.member.Propose(ctx, state.Command{LeaveBehind: &state.LeaveBehind{To: to, Nodes: gone}})
 }
 
-// awaitRotation blocks until the rotation is complete, on this node too. It fails if the rotation is
-// canceled.
+// awaitRotation blocks until the cluster has completed the token rotation and this node accepts only the new
+// token. It fails if the rotation is canceled or ctx is done.
 func (k *Keys) awaitRotation(ctx context.Context, to string) error {
 	seen := false
 	for {
@@ -154,9 +156,10 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
-// ConfirmArchive records that the archive is ready for the rotation's current phase, or that there is no
-// archive. The primary calls it after updating the archive's token-based proof of which cluster owns it.
-// The change is committed on return.
+// ConfirmArchive records that the current phase of a token rotation no longer needs to wait for the archive.
+// The archive stores a value derived from the token, which proves that this cluster owns it. The primary calls
+// ConfirmArchive after updating that value, or directly if there is no archive. The change is committed on
+// return.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})

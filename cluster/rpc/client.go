@@ -38,9 +38,9 @@ func (c *Client) Call(ctx context.Context, address, method string, in, out any) 
 	return c.CallParts(ctx, address, method, in, nil, out)
 }
 
-// CallParts is like Call for a method that may stream its response as [Parts]. The part callback receives
-// the JSON of each part as it arrives, in order. It must not block, because it runs on the connection's
-// read loop. If CallParts returns because ctx is done, one last callback may still be running.
+// CallParts is like Call for a method that may stream its response as [Parts]. The part callback receives the
+// JSON of each part as it arrives, in order. It must not block, because it runs on the connection's read loop.
+// If CallParts returns early, for example because ctx is done, one last callback may still be running.
 func (c *Client) CallParts(ctx context.Context, address, method string, in any, part func(body []byte), out any) error {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -81,8 +81,9 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 		return nil, err
 	}
 	var response frame
-	// Retry if the connection is being replaced. That is safe: either the request was not sent, or it is a
-	// subscription, which may be repeated.
+	// Retry if the connection is being replaced. Normally the request was then either not sent or is a
+	// subscription, which may be repeated. A call is also retried if the old connection closes just before its
+	// response is handed over.
 	for retry := true; retry; retry = errors.Is(err, errRetired) {
 		link, cerr := peer.getLink(ctx)
 		if cerr != nil {

@@ -18,7 +18,8 @@ var (
 
 // Error codes that this package assigns.
 const (
-	// CodeInternal is the code for a method's panic, or for an error that is not an [Error].
+	// CodeInternal is the code for a method's panic, or for a method's error that does not wrap an [Error] with
+	// a valid code.
 	CodeInternal = "internal"
 	// CodeUnknownMethod means that the peer has no such method, because it runs another version of lsnode or
 	// has not registered the method yet.

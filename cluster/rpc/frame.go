@@ -15,7 +15,8 @@ const Protocol = "lsnode-rpc/1"
 // MaxFrame is the maximum size of a frame in bytes, and therefore limits requests and responses.
 const MaxFrame = 4 << 20
 
-// ErrTooLarge is wrapped when a request or response does not fit in a frame.
+// ErrTooLarge is wrapped when a request does not fit in a frame. If a response does not fit, the caller
+// receives an [Error] with [CodeInternal] that includes this error's text.
 var ErrTooLarge = errors.New("message is larger than 4 MiB")
 
 // ErrFrame is wrapped when a peer sends a malformed frame or one of another protocol version.

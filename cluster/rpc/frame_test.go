@@ -16,7 +16,7 @@ var sampleFrame = frame{kind: kindRequest, call: 7, timeout: 1500 * time.Millise
 
 // sampleBytes is the wire encoding of sampleFrame.
 const sampleBytes = "\x00\x00\x00\x1b" + // length 27
-	"\x01\x01" + // version, request
+	"\x01\x01" + // version 1, frame kind 1 (request)
 	"\x00\x00\x00\x00\x00\x00\x00\x07" + // call number 7
 	"\x00\x00\x05\xdc" + // 1500 ms
 	"\x05greet" + `{"a":1}`

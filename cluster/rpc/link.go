@@ -90,7 +90,8 @@ func (l *link) call(ctx context.Context, request frame, part func(body []byte)) 
 		return frame{}, ctx.Err()
 	case <-l.ctx.Done():
 	}
-	// The response may have arrived just before the connection closed.
+	// The connection has closed. Check once more for a response before reporting the call as lost, because the
+	// response may have arrived just before the close.
 	select {
 	case response := <-answer:
 		return response, nil

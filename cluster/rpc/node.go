@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/mux"
 )
 
-// PeerTimeout is how long TCP data may stay unacknowledged before the connection is dropped. The peer's
-// kernel sends the acknowledgements, so a busy process does not trigger it unless its receive buffer is full.
-// Dropping the connection lets the first call after a partition redial, instead of waiting for TCP's
+// PeerTimeout is how long TCP data may stay unacknowledged before the connection is dropped. The peer's kernel
+// sends the acknowledgements, so a busy peer does not cause a timeout unless its receive buffer is full. After
+// a network partition, the next call can then open a new connection. It does not have to wait for TCP's
 // exponentially delayed retransmission.
 const PeerTimeout = 2 * time.Second
 

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// dialTimeout limits one connection attempt, which concurrent callers share. It is short so that an attempt
-// started during a partition does not linger after the partition heals: TCP retransmits a lost SYN after
-// one second, then two, then four.
+// dialTimeout limits one connection attempt, which concurrent callers share. It is short because TCP doubles
+// the delay between retransmissions of a lost SYN. A long attempt that started during a network partition could
+// keep waiting after the partition heals.
 const dialTimeout = time.Second
 
 // peer is the client's state for one address. It has at most one current connection, which is dialed on
@@ -29,7 +29,7 @@ type peer struct {
 
 // attempt is one dial, shared by all calls that wait for it.
 type attempt struct {
-	done chan struct{} // closed when the fields below are set
+	done chan struct{} // closed once link or err is set
 	link *link
 	err  error
 }

@@ -135,8 +135,8 @@ func TestCallsOverlap(t *testing.T) {
 	}
 }
 
-// TestPeerGoesAndComesBack checks that ErrLost and ErrUnreachable are distinguished, and that the next call
-// reconnects to a restarted peer.
+// TestPeerGoesAndComesBack checks the errors of calls to a peer that stops. A pending call fails with ErrLost,
+// and a later call with ErrUnreachable. Once the peer restarts, the next call reconnects.
 func TestPeerGoesAndComesBack(t *testing.T) {
 	token := secure.NewToken()
 	// Use a loopback address derived from the PID, so that no other test takes the port during the restart.
@@ -303,7 +303,9 @@ func TestParts(t *testing.T) {
 		var got []string
 		part := func(body []byte) {
 			got = append(got, string(body))
-			goOn <- struct{}{} // This send completes only if the method is still running when the part arrives.
+			// The server's method blocks on goOn after each streamed value. This send therefore proves that the
+			// client received the value while the method was still running.
+			goOn <- struct{}{}
 		}
 		var last any
 		err := a.client.CallParts(within(t, 60*time.Second), b.address(), "count", end, part, &last)
@@ -315,7 +317,9 @@ func TestParts(t *testing.T) {
 	if err := a.client.CallParts(within(t, 60*time.Second), b.address(), "greet", greeting{"hello"}, func([]byte) { t.Error("a part") }, &out); err != nil || out.Text == "" {
 		t.Errorf("a method that answers at once: %v, %v", out, err)
 	}
-	go func() { // A plain Call discards the parts, so this goroutine lets the method continue after each one.
+	// The server's method blocks on goOn after each of its three streamed values. A plain Call has no callback
+	// that could unblock the method, so this goroutine does it.
+	go func() {
 		for range 3 {
 			goOn <- struct{}{}
 		}

@@ -30,9 +30,9 @@ const (
 // connection is lost, or the server's context is done. A Method is called concurrently.
 type Method func(ctx context.Context, from string, body []byte) (any, error)
 
-// Parts is the result type of a method that streams its response. Each value is sent as soon as it is
-// yielded, and an empty response follows the last one. An error ends the stream. Clients receive the parts
-// with [Client.CallParts].
+// Parts is the result type of a method that streams its response. Each value is sent as soon as it is yielded.
+// A final response with the body null follows the last value. An error ends the stream. Clients receive the
+// parts with [Client.CallParts].
 type Parts iter.Seq2[any, error]
 
 // Server dispatches requests to registered methods. It is safe for concurrent use.

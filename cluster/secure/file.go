@@ -21,8 +21,8 @@ var ErrTokenFile = errors.New("the token file is accessible to all users of this
 const maxTokenFile = 4096
 
 // LoadToken reads a token from a file. The error wraps [fs.ErrNotExist] if the file is missing. It wraps
-// [ErrTokenFile] if the mode grants access to all users, so that the operator learns of the exposure early.
-// Group access is allowed because container platforms assign a volume's files to a group.
+// [ErrTokenFile] if a regular file's mode grants access to all users, so that the operator learns of the
+// exposure early. Group access is allowed because container platforms assign a volume's files to a group.
 func LoadToken(path string) (t Token, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -71,8 +71,8 @@ func SaveToken(dataDir string, t Token) error {
 	return nil
 }
 
-// ReplaceToken durably overwrites the token in a data directory. A token rotation goes through [Held.Take],
-// which also updates the list of accepted tokens.
+// ReplaceToken durably overwrites the token in a data directory. For a token rotation, call [Held.Take]
+// instead, which also updates the list of accepted tokens.
 func ReplaceToken(dataDir string, t Token) error {
 	if err := durable.WriteFile(filepath.Join(dataDir, TokenFile), []byte(t.Reveal()+"\n"), 0o600); err != nil {
 		return fmt.Errorf("replace token: %w", err)

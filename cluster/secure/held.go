@@ -20,8 +20,8 @@ const (
 	maxFormer   = 64
 )
 
-// Held is a node's local token rotation state, apart from the token in use. The zero value means that there
-// has been no rotation.
+// Held is a node's local state of token rotations. The token in use is stored separately, in [TokenFile]. The
+// zero value means that there has been no rotation.
 type Held struct {
 	// Serial is the number of the last token rotation step that the node completed. It lets the node ignore
 	// earlier steps when the Raft log is replayed after a restart.
@@ -33,7 +33,7 @@ type Held struct {
 	Former []string
 }
 
-// heldFile is the JSON format of HeldFile.
+// heldFile is the JSON format in which a node's token rotation state ([Held]) is stored on disk.
 type heldFile struct {
 	Version int      `json:"version"`
 	Serial  uint64   `json:"serial"`
@@ -81,7 +81,8 @@ func (h Held) Save(dataDir string) error {
 // WasUsed reports whether t is one of the node's former tokens.
 func (h Held) WasUsed(t Token) bool { return slices.Contains(h.Former, t.KeyID()) }
 
-// withFormer returns h with Former updated for a switch from old to next.
+// withFormer returns a copy of h that records a switch of tokens. It appends the old token's key ID to the list
+// of former tokens and removes the new token's. The list retains the newest maxFormer entries.
 func (h Held) withFormer(old, next Token) Held {
 	h.Former = slices.DeleteFunc(slices.Clone(h.Former),
 		func(id string) bool { return id == next.KeyID() || id == old.KeyID() })
@@ -90,12 +91,13 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// Take durably applies one token rotation step to a data directory: the node switches from the token old to
-// the token use, and also accepts the tokens in accept. It returns the new state.
+// Take durably applies one token rotation step to a data directory, and returns the new state. The old and use
+// arguments are the node's own token before and after the step. The accept argument lists the other tokens to
+// accept from peers.
 //
-// If the token in use changes, Take first records both tokens as accepted and then replaces the token file.
-// It writes the final list of accepted tokens and the step's serial number last. After a crash in between,
-// the node accepts both tokens and repeats the step.
+// If the node's own token changes, Take first records the old and new tokens as accepted and then replaces the
+// token file. It writes the final list of accepted tokens and the step's serial number last. After a crash in
+// between, the node accepts both tokens and repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

@@ -88,9 +88,10 @@ func (k *Keyring) Credentials() []*Credentials { return k.current.Load().credent
 // ServerConfig returns a new TLS configuration for incoming connections. The protocols function lists the
 // supported ALPN protocols. It is called during handshakes and must be safe for concurrent use.
 //
-// A client is rejected before it receives any application data if it offers no supported protocol, names a
-// key that is not accepted, or presents no certificate issued with that key. The server sends its
-// certificate only to clients that name an accepted key. Use [Explain] to interpret handshake errors.
+// A client must offer a supported protocol, send the key ID of an accepted token in SNI, and present a
+// certificate issued with that token. Otherwise it is rejected before it receives any application data. The
+// server sends its certificate only to clients that send an accepted key ID. Use [Explain] to interpret
+// handshake errors.
 func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -124,7 +125,8 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 // ConnectionKeyID returns the key ID of the token that authenticated a completed handshake.
 func ConnectionKeyID(state tls.ConnectionState) string { return keyIDFromServerName(state.ServerName) }
 
-// keyIDFromServerName is the inverse of serverName. It returns "" for other names.
+// keyIDFromServerName returns the token's key ID from a TLS server name that serverName built. It returns ""
+// for other names.
 func keyIDFromServerName(name string) string {
 	id, ok := strings.CutSuffix(name, serverSuffix)
 	if !ok {

@@ -54,7 +54,8 @@ func TestKeyring(t *testing.T) {
 	}
 }
 
-// A successor token can be decrypted only with the previous token and the same context.
+// During a token rotation, the new token is encrypted with the old one. Decryption fails with another token,
+// other additional data or a modified ciphertext.
 func TestSuccessor(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	sealed, err := old.SealSuccessor(next, "here")
@@ -82,7 +83,8 @@ func TestSuccessor(t *testing.T) {
 	}
 }
 
-// Take stores the token in use, the accepted tokens and the serial for each step of a rotation.
+// Each step of a token rotation is stored in the data directory: the token in use, the other accepted tokens
+// and the step's number.
 func TestTake(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	dir := t.TempDir()
@@ -134,14 +136,15 @@ func TestTake(t *testing.T) {
 			t.Errorf("mode of %s: %v, %v", name, st.Mode(), err)
 		}
 	}
-	// After rotating back, the first token no longer counts as a former one.
+	// After a rotation back to the original token, that token is no longer listed as a former one.
 	if h, err = h.Take(dir, next, old, nil, 4); err != nil || h.WasUsed(old) || !h.WasUsed(next) {
 		t.Errorf("back: %+v, %v", h, err)
 	}
 }
 
-// If Take fails before it replaces the token file, either nothing has changed or both tokens are
-// recorded as accepted.
+// A token rotation step that fails on disk does not lock the node out. If the token file cannot be replaced,
+// the old and new tokens are already recorded as accepted. If that record cannot be written, the token file
+// stays unchanged.
 func TestTakeFails(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	// inTheWay puts a non-empty directory at a file's path, so that replacing the file fails.

@@ -17,8 +17,8 @@ const (
 	infoArchive = "lsnode 1 archive key"
 )
 
-// derive returns n bytes for one purpose (RFC 5869, with SHA-256; no salt is
-// needed, since the token is uniformly random).
+// derive returns n bytes derived from the token with HKDF-SHA-256 (RFC 5869). The info string identifies their
+// purpose. No salt is needed, because the token is uniformly random.
 func (t Token) derive(info string, n int) []byte {
 	key, err := hkdf.Key(sha256.New, t.bytes(), nil, info, n)
 	if err != nil {

@@ -9,11 +9,12 @@ import (
 
 const infoSuccession = "lsnode 1 succession key"
 
-// errSealed means that a successor token could not be decrypted. The underlying error adds no information.
+// errSealed means that the encrypted new token of a token rotation could not be decrypted. The cipher's own
+// error adds no information.
 var errSealed = errors.New("it was not sealed with this token, or was modified")
 
-// SealSuccessor encrypts the next token with a key derived from t. Decrypting it requires t and the same
-// context string.
+// SealSuccessor encrypts the token that replaces t in a token rotation, with a key derived from t. The context
+// argument is authenticated as additional data. Decryption requires t and the same context.
 func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
 	aead, err := t.successionAEAD()
 	if err != nil {
@@ -22,7 +23,7 @@ func (t Token) SealSuccessor(next Token, context string) ([]byte, error) {
 	return aead.Seal(nil, nil, []byte(next.Reveal()), []byte(context)), nil
 }
 
-// OpenSuccessor is the inverse of [Token.SealSuccessor].
+// OpenSuccessor decrypts a token that [Token.SealSuccessor] encrypted with t and the same context argument.
 func (t Token) OpenSuccessor(sealed []byte, context string) (Token, error) {
 	aead, err := t.successionAEAD()
 	if err != nil {

@@ -64,8 +64,7 @@ func ParseToken(s string) (Token, error) {
 	return t, nil
 }
 
-// Reveal returns the secret as text. Use it only to store the token or to show it to a user who asked for
-// it.
+// Reveal returns the secret as text. Keep the result out of logs and errors.
 func (t Token) Reveal() string {
 	return tokenPrefix + strings.ToLower(tokenEncoding.EncodeToString(t.bytes()))
 }
