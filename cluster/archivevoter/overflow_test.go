@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// With thousands of databases the record is too large for one compare-and-swap. Its content then moves to
-// overflow objects, which are rewritten only when the content changes and deleted when it is replaced.
+// With thousands of databases, the archive voter's state is too large for one compare-and-swap, so it is stored
+// in separate overflow objects. A lease renewal alone does not rewrite these objects. They are deleted when the
+// state is small again.
 func TestLargeRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a large record")
@@ -79,7 +80,7 @@ func TestLargeRecord(t *testing.T) {
 	})
 }
 
-// Overflow objects that do not match the hash in the record are rejected.
+// Reading a large voter state fails if one of the objects that it is split into is corrupt.
 func TestOtherContent(t *testing.T) {
 	m := store.NewMemory(nil)
 	p := newPair(t, m)

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// Store is the part of the archive's store that the voter uses. Its methods must be safe for concurrent use
-// and must return when ctx is done.
+// Store is the subset of the archive's object store API that the archive voter needs to persist its state. Its
+// methods must be safe for concurrent use and must return when ctx is done.
 type Store interface {
 	// Read returns an object and its version, or [ErrAbsent] if it does not exist. Reads must be strongly
 	// consistent.
 	Read(ctx context.Context, key string) (content []byte, version string, err error)
-	// Replace durably writes an object if its version still equals version, and returns the new version. An
-	// empty version requires that the object does not exist. [ErrChanged] means that the version differed,
-	// possibly because this same write succeeded and its response was lost. After other errors the write may
-	// also have taken effect. If the store is rate limited, Replace must return a [BusyError] instead of
-	// retrying, because the caller may have newer content by then.
+	// Replace durably writes an object if its current version equals the version argument, and returns the new
+	// version. An empty version requires that the object does not exist.
+	//
+	// [ErrChanged] means that the version differed, possibly because this same write succeeded and its response
+	// was lost. After other errors the write may also have taken effect. If the store is rate limited, Replace
+	// must return a [BusyError] instead of retrying, because the caller may have newer content by then.
 	Replace(ctx context.Context, key, version string, content []byte) (string, error)
 	// Delete removes objects. Missing objects are not an error.
 	Delete(ctx context.Context, keys ...string) error
@@ -30,17 +31,17 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the record is missing or older than one seen before. Like any voter whose disk was
-// rolled back, this voter must never vote again and has to be replaced.
+// ErrLost means that the object that stores the archive voter's state is missing, or was rolled back to an
+// older version. The voter may have forgotten its votes, so it must never vote again and has to be replaced.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
-// ErrCopy means that the two hosts see different objects as the record, for example because one uses a copy
-// of the store.
+// ErrCopy means that the cluster's two hosts do not share the object that stores the archive voter's state. For
+// example, one host uses a copy of the store.
 var ErrCopy = errors.New("the other host sees a different archive voter record, so it uses a different store, " +
 	"possibly a copy of this one")
 
-// register caches the record on this host and updates it by compare-and-swap. Only one goroutine may use it
-// at a time.
+// register reads, caches and updates the archive voter's state (a [Record]), which is one object in the
+// archive. Updates use compare-and-swap. Only one goroutine may use a register at a time.
 type register struct {
 	store  Store
 	id     string
@@ -48,14 +49,18 @@ type register struct {
 	now    func() time.Duration
 	timing Timing
 
-	record      *Record // last record read or written, or nil
+	record      *Record // voter state last read or written, or nil
 	version     string
-	cacheValid  bool          // the cached record is believed to be current
-	confirmedAt time.Duration // when the cached record was last confirmed to be current
-	seen        Record        // the newest record seen, for detecting a rollback; only Number and Write are set
-	claimSeenAt time.Duration // when this host first saw the record's lease claim with its current value
-	rival       Rival         // tracks the other host's elections, so that this host does not disrupt them
-	lastWriteID string        // write ID of this host's last attempt to write the record
+	cacheValid  bool          // false if the voter's state must be read from the store again
+	confirmedAt time.Duration // when a read or write last showed that the cached state is current
+	// seen identifies the newest voter state that this host has seen, to detect a rollback of the store. Only
+	// its sequence number (Number) and write ID (Write) are set.
+	seen Record
+	// claimSeenAt is when this host first saw the latest lease renewal in the archive. The lease's expiry is
+	// measured from this time.
+	claimSeenAt time.Duration
+	rival       Rival  // tracks the other host's elections, so that this host does not disrupt them
+	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error
 	throttle    throttle
 }
@@ -63,19 +68,22 @@ type register struct {
 const (
 	// maxAttempts limits the attempts at one update, whether they fail by conflict or by error.
 	maxAttempts = 8
-	// retryDelay is the wait after a failed request.
+	// retryDelay is the wait before a failed store request is retried. It does not apply to version conflicts
+	// or rate limits.
 	retryDelay = 50 * time.Millisecond
-	// maxRereads is how many times a missing or outdated record is read again before it is declared lost.
+	// maxRereads is how many times to reread the archive voter's state if it is missing or older than a version
+	// already seen. After that, the state is considered lost.
 	maxRereads = 3
 )
 
-// update runs a read-modify-write cycle on the voter's record. It reads the record unless the cache is
-// valid, and calls decide. If the verdict is Write, it writes the new record by compare-and-swap. It makes
-// up to maxAttempts attempts. It returns the record on which the decision was based and, if it wrote, the
-// time at which the write was sent.
+// update runs a read-modify-write cycle on the archive voter's state. It reads the state from the store unless
+// the cache is valid, and passes the state to the decide callback. If the callback's verdict is Write, update
+// stores the callback's result by compare-and-swap. It makes up to maxAttempts attempts.
+//
+// It returns the state on which the decision was based and, if it wrote, the time at which the write was sent.
 func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
-	var writeID string // ID of the last write, if its outcome is unknown
+	var writeID string // ID of the last failed write, which may have taken effect anyway
 	var failed error
 	for range maxAttempts {
 		if !r.cacheValid {
@@ -92,7 +100,8 @@ func (r *register) update(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		// The rate limit delayed the write. Call decide again, so that the write includes changes made meanwhile.
+		// If the rate limit delays the write, run the decide callback again, so that the write includes changes
+		// made during the wait.
 		if verdict == Write && r.throttle.Await(ctx, r.now) {
 			next, verdict = decide(r.record)
 		}
@@ -130,9 +139,9 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write stores next as the voter's record, provided that the store still has the version that this host
-// cached. After an error the outcome may be unknown; the caller finds out by reading the record and
-// comparing its Write field with writeID.
+// write stores the next argument as the archive voter's state, provided that the store still has the version
+// that this host cached. A write that fails may still have taken effect. To find out, the caller reads the
+// state and compares its Write field with the returned writeID.
 func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
 	next.Number, next.Write = 1, newWriteID()
 	r.lastWriteID = next.Write
@@ -162,8 +171,8 @@ func (r *register) write(ctx context.Context, next *Record) (writeID string, err
 	return next.Write, nil
 }
 
-// read refreshes the cached record. If the record stays missing or outdated, this call and all later ones
-// return ErrLost.
+// read loads the archive voter's state from the store into the cache. If the state is missing or older than a
+// version already seen, read retries maxRereads times. After that, this call and all later ones return ErrLost.
 func (r *register) read(ctx context.Context) error {
 	if r.lost != nil {
 		return r.lost
@@ -189,8 +198,9 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows reports whether the given record is the newest one seen so far or a later one. For a record seen
-// before this process started, only the number can be compared.
+// follows reports whether the given voter state is the newest version that this host has seen, or a later
+// version. It compares sequence numbers, and write IDs if the numbers are equal. The write ID of a version seen
+// before a restart is unknown, so an equal number then suffices.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -210,8 +220,8 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches a record and tracks when its lease claim last changed. The own flag means that this host
-// wrote the record.
+// observe caches the voter state that was just read or written, and notes the time if the primary's lease in it
+// has changed. The own argument is true if this host wrote that state.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

@@ -2,30 +2,34 @@ package archivevoter
 
 import "time"
 
-// Rival tracks elections in which the other host received the archive voter's vote, so that this host can
-// back off. Otherwise two partitioned hosts would undo each other's elections, indefinitely if one takes
-// longer than the other's timeout. Safety does not depend on it. The zero value is ready to use.
+// Rival keeps the two hosts of a cluster from disrupting each other's elections. It notices when the archive
+// voter (an object store that casts the third vote) votes for the other host, so that this host can back off.
+// Otherwise two partitioned hosts could keep undoing each other's elections. Safety does not depend on the
+// back-off. The zero value is ready to use.
 type Rival struct {
 	seen       bool
-	observedAt time.Duration // when See was last called
-	voteTerm   uint64        // Raft.VoteTerm of the record last passed to See
-	epoch      uint64        // highest epoch seen in a lease claim
-	// number of the other host's elections since a primary last claimed the lease in a new epoch; at most
-	// maxRounds
+	observedAt time.Duration // when this host last read or wrote the archive voter's state
+	voteTerm   uint64        // term of the archive voter's latest vote, as last seen by this host
+	epoch      uint64        // highest epoch in which a primary was seen to hold the lease
+	// rounds counts the other host's elections, up to maxRounds, and scales this host's back-off. It is reset
+	// when a primary acquires the lease in a new epoch.
 	rounds    int
 	electedAt time.Duration // when the other host's latest election was seen
 	pending   bool
 }
 
-// maxRounds is the number of elections after which the back-off stops growing.
+// maxRounds caps how long a host backs off after the other host's election. The back-off grows with each
+// consecutive election, up to this many.
 const maxRounds = 10
 
-// See updates the back-off from a record that was just read or written. The own flag means that this host
-// wrote the record. A new vote in the record starts a back-off only if See was also called less than
-// t.Lease ago. Otherwise the election may be long over.
+// See inspects the archive voter's state, which was just read or written, to detect an election of the other
+// host. The own argument is true if this host wrote that state.
+//
+// A new vote for the other host makes this host back off from elections. The vote is ignored if this is the
+// first call, or if the previous call was at least t.Lease ago. In those cases the election may be long over.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
-	case r.Lease.Epoch > o.epoch: // The record has a lease claim in a new epoch, so the elections are over.
+	case r.Lease.Epoch > o.epoch: // A primary has acquired the lease in a new epoch, so there is no election left to back off from.
 		o.pending, o.rounds = false, 0
 	case own:
 		o.pending = false
@@ -35,15 +39,15 @@ func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	o.seen, o.observedAt, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
-// AtWork reports whether this host should back off because the other host was elected recently. The
-// back-off grows with each election that did not lead to a lease.
+// AtWork reports whether this host should postpone its own election because the cluster's other host was
+// elected recently. The delay grows with each such election, until a primary acquires the lease in a new epoch.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], but avoids disrupting the other host's recent election. During the back-off
-// ([Rival.AtWork]) it returns Electing instead of granting a new vote. Pre-votes also get Electing during
-// that time, unless their verdict is Claimed.
+// Vote decides on a vote request like [Record.Vote], but avoids disrupting the other host's recent election.
+// While [Rival.AtWork] reports such an election, Vote denies new votes with the verdict [Electing]. It denies
+// pre-votes in the same way, unless they are already denied because the other host holds the lease.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A host that sees the other host being elected backs off, for longer after each election that does not
-// lead to a lease. An election of unknown age causes no back-off.
+// A host postpones its own election after the archive votes for the other host. The delay grows with each such
+// election while no primary acquires the lease. There is no delay if the host cannot tell how recent the vote
+// is.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -35,10 +36,13 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	p.vote(p.a, term, 3, 1, Write) // no back-off: the last read is too old to show when the other host was elected
+	// Host a gets the vote without backing off. It has not read the store for so long that host b's election
+	// may be long over.
+	p.vote(p.a, term, 3, 1, Write)
 }
 
-// A lease claim in a new epoch resets the back-off.
+// A host's election back-off grows with each election of the other host. It is reset when a primary acquires
+// the lease in a new epoch.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -54,7 +58,8 @@ func TestClaimEndsElections(t *testing.T) {
 		}
 	}
 	see(1, Claim{})
-	lasts(0) // No back-off: on the first read, the vote in the record may be arbitrarily old.
+	// The first vote that a host sees causes no election back-off, because that vote may be arbitrarily old.
+	lasts(0)
 	see(2, Claim{})
 	lasts(3 * time.Second)
 	see(3, Claim{})
@@ -62,12 +67,14 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	see(4, old) // An election starts a back-off although the old lease claim is still in the record.
+	// The other host's election makes this host back off, although the previous primary's lease is still
+	// stored.
+	see(4, old)
 	lasts(3 * time.Second)
-	old.Count++ // a renewal in the same epoch does not reset the back-off
+	old.Count++ // a lease renewal in the same epoch does not reset the election back-off
 	see(5, old)
 	lasts(6 * time.Second)
-	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A lease claim in a new epoch resets the back-off.
+	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A primary acquires the lease in a new epoch, which resets the election back-off.
 	lasts(0)
 	for term := range uint64(20) {
 		see(7+term, Claim{})
@@ -75,8 +82,8 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(30 * time.Second)
 }
 
-// AwaitVote gets the vote as soon as the other host's claim expires. Its retries read the store only about
-// once per second.
+// AwaitVote gets the archive's vote as soon as the current primary's lease expires. While it waits, it reads
+// the store only about once per second.
 func TestAwaitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, reads := time.Now(), 0

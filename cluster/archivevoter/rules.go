@@ -5,15 +5,15 @@ import "time"
 // Verdict is the voter's decision on a request.
 type Verdict int
 
-// The verdicts.
+// The archive voter's possible decisions on a request, such as a request for its vote.
 const (
-	Write    Verdict = iota // granted once the new record is written
-	Agreed                  // granted; no write is needed
-	Higher                  // denied: the voter knows a higher term
-	Voted                   // denied: the voter has voted for another node in this term
-	Newer                   // denied: the voter's log is more up to date than the candidate's
-	Claimed                 // denied: the other host's lease claim is valid
-	Electing                // denied: the other host was just elected and needs time to acquire the lease
+	Write    Verdict = iota // request granted, once the voter's new state is stored
+	Agreed                  // request granted without a change to the voter's stored state
+	Higher                  // request denied: the voter knows a higher Raft term
+	Voted                   // vote denied: the voter has voted for another node in this term
+	Newer                   // vote denied: the voter's log is more up to date than the candidate's
+	Claimed                 // request denied: another host may still hold the primary's lease
+	Electing                // request denied: another host was just elected and needs time to acquire the lease
 )
 
 // String implements [fmt.Stringer], for logs.
@@ -35,21 +35,26 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the lease claim c still prevents the host with the ID self from using the archive's
-// vote. The seen argument is how long that host has observed the claim unchanged; the claim expires when seen
-// reaches t.Lease. The fenced argument is the highest epoch whose primary is known to have stopped writing.
-// Claims up to that epoch, and the host's own claims, never block it.
+// Stands reports whether c, a primary's lease stored in the archive, still prevents the host with the ID self
+// from getting the archive's vote. A lease does not block its own holder, and stops blocking other hosts in two
+// cases:
+//   - The seen argument, which is how long the host has seen the lease go without renewal, reaches t.Lease.
+//   - The lease's epoch is at most the fenced argument, which is the highest epoch whose primary is known to
+//     have stopped writing.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
 
-// covers reports whether a log ending at index and term is at least as up to date as the record's log.
+// covers reports whether a Raft log that ends at the given index and term is at least as up to date as the
+// archive voter's log.
 func (r *Record) covers(index, term uint64) bool {
 	ownIndex, ownTerm := r.Raft.Last()
 	return term > ownTerm || term == ownTerm && index >= ownIndex
 }
 
-// Vote decides on a vote request. claimActive indicates that the other host's lease claim is valid.
+// Vote decides on a Raft vote request, and returns the archive voter's new state if that state must be stored.
+// The claimActive argument is true if a host other than the candidate may still hold the primary's lease. The
+// vote is then denied.
 func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:
@@ -70,9 +75,10 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead returns a copy of the record with a Raft leader's log. A non-zero claim renews the lease, and a
-// non-nil held replaces the stored unarchived commits. Lead rejects a leader whose term is below the
-// record's.
+// Lead applies a Raft leader's write to the archive voter's state, and returns the result as a copy. The log
+// argument replaces the voter's Raft log. The claim argument, if not zero, acquires or renews the primary's
+// lease. The held argument, if not nil, replaces the stored unarchived commits. Lead rejects a leader whose
+// term is below the voter's.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -90,11 +96,12 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask decides whether a candidate for primary may learn the voter's database positions. The candidate is
-// the Raft leader in the given term. Ask records that term, so that earlier leaders can no longer write the
-// record. It also clears any lease claim from an epoch below the candidate's, even one made by the same
-// host. It denies the request if the record has a higher term or the other host's lease claim is valid
-// (claimActive).
+// Ask decides whether a candidate for primary may learn the archive voter's database positions. The candidate
+// is the Raft leader in the given term. Ask denies the request if the voter knows a higher term, or if another
+// host may still hold the lease (claimActive).
+//
+// Otherwise the voter adopts the term, so that it rejects writes from earlier leaders. It also drops any lease
+// from an epoch below the candidate's, even the candidate's own.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -112,8 +119,8 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release clears the given node's lease claim if it belongs to epoch or an earlier one. The unarchived
-// commits stay in the record: as on any voter, only newer data may replace them.
+// Release removes the given node's lease from the archive voter's state, unless the lease is from a later epoch
+// than the given one. The voter keeps its unarchived commits, because only newer data may replace them.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -123,9 +130,10 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift makes the archive voter vote for itself in a term above all known terms, so that it can act as
-// leader and send its log to a host that lacks entries. That host's log ends at lastIndex and lastTerm.
-// Nothing is written if that log is up to date or the other host's lease claim is valid (claimActive).
+// Lift lets the archive voter become Raft leader, so that it can send its log to a host that lacks entries. It
+// returns a state in which the voter has voted for itself, in a term above both its own and the given term. The
+// host's log ends at lastIndex and lastTerm. Nothing changes if the host's log is up to date, or if another
+// host may still hold the lease (claimActive).
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:

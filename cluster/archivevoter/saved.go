@@ -7,9 +7,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// savedFile, in the data directory, stores the archive voter's ID, key and location. A restarted host
-// cannot take them from the replicated state, because it may need the archive's vote to elect the leader
-// that confirms that state.
+// savedFile is the file in the data directory that stores the ID, key and location of the archive voter (an
+// object store that casts the third vote). A restarted host cannot rely on Raft's replicated state for these
+// values. That state is confirmed only once there is a leader, and electing a leader may need the archive's
+// vote.
 const (
 	savedFile    = "voter.json"
 	savedVersion = 1
@@ -20,9 +21,11 @@ type Saved struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
-	Place   string `json:"place"`          // identifies the store that contains the record
-	Number  uint64 `json:"number"`         // highest record number seen; saved only occasionally
-	Lost    bool   `json:"lost,omitempty"` // the record was deleted or rolled back; never use it again
+	Place   string `json:"place"` // identifies the object store that holds the voter's state
+	// Number is the highest sequence number that this host has seen in the voter's state, for detecting a
+	// rollback. It is saved only occasionally.
+	Number uint64 `json:"number"`
+	Lost   bool   `json:"lost,omitempty"` // the voter's state was deleted or rolled back; never use this voter again
 }
 
 // Load reads the voter information from a data directory. It returns the zero value if there is none.

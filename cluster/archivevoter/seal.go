@@ -11,7 +11,7 @@ import (
 	"io"
 )
 
-// KeySize is the length of a voter's key.
+// KeySize is the length in bytes of an archive voter's encryption key.
 const KeySize = 32
 
 // NewKey returns a random encryption key for a voter.
@@ -32,7 +32,8 @@ func newAEAD(key []byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-// Seal compresses and encrypts plain. The result can only be opened with the same key and associated data.
+// Seal compresses and encrypts the plaintext. The result can be decrypted only with the same key and associated
+// data.
 func Seal(key, associatedData, plain []byte) ([]byte, error) {
 	aead, err := newAEAD(key)
 	if err != nil {

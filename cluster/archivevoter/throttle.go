@@ -19,10 +19,10 @@ func (e *BusyError) Error() string { return fmt.Sprintf("the store is throttling
 // Unwrap returns the store's error.
 func (e *BusyError) Unwrap() error { return e.Err }
 
-// throttle spaces out writes of the record after the store has rejected one as too frequent. Google Cloud
-// Storage and Cloudflare R2 allow one write per second to an object. Waiting is better than being rejected,
-// because the delayed write can include changes that arrived in the meantime. The zero value imposes no
-// limit. It is safe for concurrent use.
+// throttle spaces out writes of the archive voter's state after the store has rejected a write as too frequent.
+// Google Cloud Storage and Cloudflare R2 allow one write per second to an object. Waiting is better than being
+// rejected, because the delayed write can include changes that arrived in the meantime. The zero value imposes
+// no limit. It is safe for concurrent use.
 type throttle struct {
 	mu          sync.Mutex
 	next        time.Duration // earliest time for the next write; guarded by mu
@@ -33,14 +33,15 @@ type throttle struct {
 const (
 	// minWriteInterval is the time between writes to a rate-limited store.
 	minWriteInterval = time.Second
-	// throttlePeriod is how long writes stay spaced out after a rejection.
+	// throttlePeriod is how long writes stay spaced out after the store rejects a write because of its rate
+	// limit.
 	throttlePeriod = 10 * time.Second
 	// minBusyDelay is the minimum delay before a rejected write is retried.
 	minBusyDelay = 200 * time.Millisecond
 )
 
-// Rejected records that the store rejected a write, and schedules the next one. The after argument is the
-// retry delay that the store requested; it is capped at limit.
+// Rejected records that the store rejected a write because of its rate limit, and schedules the next write. The
+// after argument is the retry delay that the store requested. The limit argument caps that delay.
 func (p *throttle) Rejected(now, after, limit time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

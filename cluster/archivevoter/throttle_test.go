@@ -71,7 +71,7 @@ func TestOneWriteASecond(t *testing.T) {
 		}
 
 		st.after = 3 * time.Second
-		time.Sleep(time.Minute) // Wait until the voter no longer spaces out its writes.
+		time.Sleep(time.Minute) // Wait until the throttling that followed the store's earlier rate limit error has ended.
 		for range 2 {
 			begun := time.Now()
 			if _, err := v.Write(t.Context(), 1, log, never); err != nil {

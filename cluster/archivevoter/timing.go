@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// Timing sets the duration and renewal interval of a lease claim in the archive. All hosts must use the
-// same values. The values are longer than for a lease granted by other hosts, because requests to a store
-// are slower.
+// Timing sets the duration and renewal interval of the lease that a primary stores in the archive when the
+// archive is a voter. All hosts must use the same values. The values are longer than for a lease granted by
+// other hosts, because requests to an object store are slower.
 type Timing struct {
-	Renewal time.Duration // interval between renewals. Default 3 s.
-	Lease   time.Duration // how long a claim blocks the other host. Default 10 s.
-	Margin  time.Duration // how long before the claim expires the primary stops relying on it. Default 1 s.
-	Request time.Duration // timeout of one request. Default 4 s.
+	Renewal time.Duration // interval between the primary's lease renewals. Default 3 s.
+	Lease   time.Duration // how long a lease renewal keeps other hosts from getting the archive's vote. Default 10 s.
+	Margin  time.Duration // how long before its lease expires the primary stops relying on it. Default 1 s.
+	Request time.Duration // timeout of one request to the object store. Default 4 s.
 }
 
 func (t Timing) withDefaults() Timing {

@@ -97,8 +97,8 @@ func entries(terms ...uint64) (log []Entry) {
 
 func never(*Record) bool { return false }
 
-// lead writes a log with the given entry terms as the leader of term, and returns the record's resulting
-// term.
+// lead replicates a Raft log to the archive voter, as the leader of the given term. The log has one entry for
+// each value in terms. It returns the voter's term afterwards.
 func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	p.t.Helper()
 	r, err := v.Write(p.t.Context(), term, func(Raft) (Raft, error) { return Raft{Entries: entries(terms...)}, nil }, never)
@@ -108,8 +108,8 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	return r.Raft.Term
 }
 
-// claim makes v's writes claim the lease in epoch and store unarchived commits up to txid. Each renewal
-// stores the new lease deadline in *until.
+// claim makes v act for a primary in the given epoch. Each later v.Write then renews the lease and stores
+// unarchived commits up to txid. Each renewal stores the new lease deadline in *until.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
 	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
@@ -145,11 +145,11 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.b, 2, 2, 1, Newer)
 		p.vote(p.a, 2, 3, 1, Write)
 		p.vote(p.b, 2, 3, 1, Voted)
-		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted request, as after a lost response, succeeds without a write.
+		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted vote request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// Host a has not seen term 3. Its cached record still shows the vote that it got in term 2, so the
-		// repeated request succeeds.
+		// Host a repeats its vote request for term 2, unaware that host b has won term 3. The request succeeds,
+		// because host a answers it from its cache.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -158,12 +158,15 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		if known := p.lead(p.b, 3, 1, 1, 1, 3); known != 3 {
 			t.Errorf("the leader of term 3 is told of term %d", known)
 		}
-		p.vote(p.a, 4, 9, 2, Newer) // Denied: the candidate's log is longer, but its last entry has an older term.
+		// The vote is denied: the candidate's log is longer than the voter's, but its last entry has an older
+		// term.
+		p.vote(p.a, 4, 9, 2, Newer)
 	})
 }
 
-// A lease claim blocks the other host until that host has seen it unchanged for a full lease duration on its
-// own clock. The lease holder's deadline is the time of its write, plus the lease duration, minus the margin.
+// A primary's lease in the archive keeps the other host from getting the archive's vote. That host must first
+// see no renewal for a full lease duration. The primary's own deadline is one lease duration after it sent the
+// renewal, minus a safety margin.
 func TestClaimStands(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -173,11 +176,11 @@ func TestClaimStands(t *testing.T) {
 		if want := sent + 9*time.Second; *until != want {
 			t.Errorf("it holds until %v, want %v", *until, want)
 		}
-		p.clock.advance(8 * time.Second) // host b first sees the claim after this delay
+		p.clock.advance(8 * time.Second) // host b first sees host a's lease after this delay
 		p.vote(p.b, 2, 3, 1, Claimed)
 		p.clock.advance(9 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
-		p.lead(p.a, 1, 1, 1, 1) // host a renews its claim
+		p.lead(p.a, 1, 1, 1, 1) // host a renews its lease
 		p.clock.advance(2 * time.Second)
 		p.vote(p.b, 2, 3, 1, Claimed)
 		if _, verdict, err := p.b.Promise(t.Context(), 2, 6); err != nil || verdict != Claimed {
@@ -195,8 +198,8 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// When a host becomes leader again, Held ignores the record cached in its earlier term, because the other
-// host may have written since.
+// When a host becomes leader again, Voter.Held does not return the unarchived commits that the host cached in
+// its earlier term. The other host may have replaced them since.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -216,29 +219,29 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	// Host a leads term 3 without the archive's vote, so its cached record is from an older term and Held
-	// returns false.
+	// Host a becomes leader in term 3 without contacting the archive. Its cache is therefore still from term 1,
+	// and Held must return false.
 	held(p.a, 3, 0)
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
 	held(p.a, 3, 9)
 }
 
-// A lease claim stops blocking once it is released or its primary is known to have stopped writing. It
-// never blocks the host that made it.
+// A host can get the archive's vote without waiting for the primary's lease to expire if the lease is its own,
+// or if the primary has released it.
 func TestClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
 	p.lead(p.a, 1, 1, 1, 1)
 	p.vote(p.b, 2, 3, 1, Claimed)
-	p.vote(p.voter("a"), 2, 3, 1, Write) // a restarted host is not blocked by its own claim
+	p.vote(p.voter("a"), 2, 3, 1, Write) // after a restart, host a gets the vote despite its own unexpired lease
 	p.fenced = 5
 	p.clock.advance(10 * time.Second)
 	p.vote(p.b, 3, 3, 1, Write)
 	p.fenced = 0
 	p.claim(p.b, 6, 8)
 	p.lead(p.b, 3, 1, 1, 1, 3)
-	if err := p.b.Release(t.Context(), 5); err != nil { // Releasing epoch 5 must leave the claim of epoch 6 in place.
+	if err := p.b.Release(t.Context(), 5); err != nil { // Releasing the lease for epoch 5 must leave host b's newer lease, from epoch 6, in place.
 		t.Fatal(err)
 	}
 	p.vote(p.a, 4, 4, 3, Claimed)
@@ -253,7 +256,8 @@ func TestClaimIsOver(t *testing.T) {
 	}
 }
 
-// A write whose response was lost counts if the store applied it, and only then.
+// A vote or lease renewal takes effect only if the store applied the write. If the store applied it but the
+// response was lost, the voter still reports success.
 func TestLostAnswers(t *testing.T) {
 	st := store.NewMemory(nil)
 	p := newPair(t, st)
@@ -303,7 +307,7 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// The voter stops voting if its record is deleted or rolled back.
+// The archive voter stops voting if the object that stores its state is deleted or rolled back.
 func TestLostRecord(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -336,8 +340,8 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// Lift returns the archive voter's log and a new term to a host whose log is outdated. It fails for a host
-// whose log is up to date.
+// A host whose Raft log is outdated can fetch the archive voter's log with Lift, which also starts a new term.
+// Lift fails for a host whose log is up to date.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)
@@ -345,14 +349,15 @@ func TestLift(t *testing.T) {
 	if index, last := log.Last(); err != nil || term != 5 || index != 4 || last != 4 {
 		t.Errorf("term %d, log to %d of term %d, %v", term, index, last, err)
 	}
-	p.vote(p.b, 5, 4, 4, Voted) // Denied: the archive voter has voted for itself in term 5.
+	// Host b cannot get the vote in term 5, because Lift made the archive voter vote for itself in that term.
+	p.vote(p.b, 5, 4, 4, Voted)
 	if _, _, err := p.b.Lift(t.Context(), 5, 4, 4); err == nil {
 		t.Error("it leads although the host has all")
 	}
 }
 
-// Decoding rejects records that are malformed, truncated, modified, from another voter or from a newer
-// version.
+// Decoding the archive voter's stored state fails if the data is malformed, truncated or modified, belongs to
+// another voter, or has a newer format version.
 func TestNoRecord(t *testing.T) {
 	good, err := (&Record{Number: 7, Write: "w", Lease: Claim{1, "a", 2}}).encode(voterID, make([]byte, KeySize))
 	if err != nil {

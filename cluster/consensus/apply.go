@@ -23,8 +23,8 @@ func (c *Consensus) Apply(ctx context.Context, command []byte) (any, error) {
 	return future.Response(), nil
 }
 
-// propose calls the begin function, which appends to Raft's log, and waits for the outcome. During a
-// leadership transfer it returns ErrNotLeader without calling begin.
+// propose calls the given function, which appends to Raft's log, and waits for the outcome. During a leadership
+// transfer it returns ErrNotLeader without calling the function.
 func (c *Consensus) propose(ctx context.Context, begin func() raft.Future) error {
 	return c.await(ctx, func() error {
 		if !c.proposalMu.TryRLock() {

@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence waits until all other voting hosts have been unresponsive for Timing.Silence, and then
-// returns the archive voter. It gives up with errNotNeeded after slightly more than Timing.Silence, and
-// returns errNoVoter if this node cannot use the voter.
+// awaitSilence returns the archive voter (an object store that casts the third vote) once no other voting host
+// has responded for Timing.Silence. If another host keeps responding, the archive's vote is unnecessary, and
+// awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node has no access to the archive
+// voter.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for started := time.Now(); a.c.Silence() < limit; {
@@ -34,12 +35,14 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is the longest time that Raft waits for votes before it starts another election.
+// longestElection limits how long a denied pre-vote request to the archive voter is retried. Raft waits up to
+// twice its election timeout for votes, and that timeout is at least archiveElectionTimeout when the archive
+// votes.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests the archive voter's vote for this node in term. If a pre-vote is denied because of the other
-// host's lease claim or election, vote retries for up to longestElection. Without these retries, the next
-// request would come only with Raft's next election, seconds later.
+// vote requests the archive's vote, or pre-vote, for this node in the given term. The archive denies a pre-vote
+// while another host holds the primary's lease or is being elected. In that case vote retries for up to
+// longestElection, because Raft itself would retry only in its next election, seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -70,8 +73,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// Report the archive voter's term only if it denied a real vote because that term is higher. Raft abandons
-	// its election as soon as it sees a higher term.
+	// Raft abandons its election as soon as a response carries a higher term. So pass the archive's term to
+	// Raft only if that term caused the denial, and never for a pre-vote.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -108,8 +111,8 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// catchUpLoop fetches the archive voter's log whenever the voter denies a vote because this node's log is
-// outdated.
+// catchUpLoop runs until Raft is closed. When the archive denies its vote because this node's Raft log is
+// outdated, the loop fetches the newer log from the archive.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
@@ -125,9 +128,9 @@ func (a *archiveVoter) catchUpLoop() {
 	}
 }
 
-// catchUp handles the case in which the archive voter's log is newer and the host that wrote it is gone.
-// The voter wins an election with this node's vote, sends its log, and tells this node to campaign. All
-// steps are ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
+// catchUp updates this node's Raft log from the newer log in the archive, for when the host that wrote that log
+// is gone. It acts as the archive voter: it gets this node's vote, sends the log as leader, and tells this node
+// to campaign. These steps are ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
 func (a *archiveVoter) catchUp(ctx context.Context) error {
 	v := a.voter.Load()
 	if v == nil {
@@ -144,7 +147,7 @@ func (a *archiveVoter) catchUp(ctx context.Context) error {
 	return a.send(v.ID(), term, log)
 }
 
-// lastEntry returns index and term of the newest entry in this node's log, committed or not.
+// lastEntry returns the index and term of the newest entry in this node's log, committed or not.
 func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	index = c.raft.LastIndex()
 	if index == 0 {
@@ -160,8 +163,9 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
-// send delivers the archive voter's log to this node's Raft instance, posing as that voter. It requests a
-// vote in the given term, replicates the log, and then tells this node to start an election (TimeoutNow).
+// send loads a Raft log that was read from the archive into this node's Raft instance. Raft accepts a log only
+// from a leader, so send issues RPCs in the name of the archive voter. It gets this node's vote in the given
+// term, replicates the log, and then tells this node to start its own election.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

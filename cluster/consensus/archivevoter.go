@@ -14,17 +14,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// archiveVoter handles the Raft RPCs that are addressed to the archive voter (package archivevoter), so
-// that Raft can treat it as an ordinary peer. The archive is normally not contacted while another host
-// responds. Until the archive is needed, replication requests to it block instead of failing, because
-// errors would make Raft back off.
+// archiveVoter handles the Raft RPCs addressed to the archive voter (an object store that casts the third
+// vote), so that Raft can treat the store as an ordinary peer. The store is normally contacted only when no
+// other host responds. Until then, replication requests to it block instead of failing, because errors would
+// make Raft back off.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
-	voter     atomic.Pointer[archivevoter.Voter] // nil if this node cannot use the voter now
+	voter     atomic.Pointer[archivevoter.Voter] // nil while this node has no access to the archive voter
 	closed    <-chan struct{}
-	// signals catchUpLoop that the archive voter denied a vote because its log is newer; carries the election's
-	// term
+	// behind wakes catchUpLoop when the archive denies its vote because this node's Raft log is outdated. The
+	// value is the term of that election.
 	behind chan uint64
 
 	mu           sync.Mutex
@@ -40,29 +40,31 @@ var (
 )
 
 const (
-	// stallTimeout is how long a Raft entry may stay uncommitted before the leader turns to the archive voter.
-	// It covers another host that responds to heartbeats but cannot store entries, for example because its
-	// disk is full.
+	// stallTimeout is how long a Raft entry may stay uncommitted before the leader replicates it to the archive
+	// voter. This handles a follower that responds to heartbeats but cannot store entries, for example because
+	// its disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long heartbeats to the archive voter succeed without contacting the store. It
-	// counts from when this leader last confirmed that the voter's record was its own write. A leader that
-	// claims the lease in the archive uses the lease's duration, minus its margin, instead.
+	// heartbeatCacheTTL is how long the leader's heartbeats to the archive voter succeed without a request to
+	// the object store. The period starts when the leader confirms that it was the last to write the voter's
+	// state. A primary that renews its lease in the archive uses a different period: the lease duration minus
+	// its safety margin.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the time that a new Raft leader typically needs to append the log entry that makes it a
 	// candidate for primary.
 	candidacyDelay = 20 * time.Millisecond
-	// snapshotThreshold is the number of entries in the voter's record above which a snapshot is taken.
+	// snapshotThreshold limits the size of the Raft log that is copied to the archive. If a copy has more
+	// entries than this, the leader takes a snapshot to shorten later copies.
 	snapshotThreshold = 256
 	// archiveTimeout limits calls to the archive voter, because Raft's RPCs carry no context.
 	archiveTimeout = 30 * time.Second
 )
 
-// Speak sets the Voter that handles Raft's requests to the archive voter on this node. Pass nil if the
-// voter is unavailable.
+// Speak connects Raft to the archive voter (an object store that casts the third vote). From then on, v turns
+// Raft's RPCs for that voter into reads and writes of the store. Pass nil if the voter is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
-// Silence returns the time since any other voting host last responded to this node. If there is no other
-// voting host, it returns the maximum duration.
+// Silence returns the time since this node last got a response from any other voting host, or since startup if
+// it got none. If there is no other voting host, it returns the maximum duration.
 func (c *Consensus) Silence() time.Duration {
 	silent := time.Duration(1<<63 - 1)
 	for _, id := range c.Voters() {
@@ -73,15 +75,19 @@ func (c *Consensus) Silence() time.Duration {
 	return silent
 }
 
-// leads reports whether this node is the leader in term.
+// leads reports whether this node is the Raft leader in the given term.
 func (a *archiveVoter) leads(term uint64) bool {
 	r := a.c.ready.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until this node, as leader of term, needs the archive voter. That is when the other voting
-// hosts stop responding, this node claims the lease in the archive, or an entry stays uncommitted for
-// stallTimeout. It returns errNotNeeded if the leadership ends or the voter is removed.
+// await blocks until this node, as leader in the given term, needs the archive voter (an object store that
+// casts the third vote) and has access to it. The voter is needed in any of these cases:
+//   - No other voting host responds.
+//   - This node renews its lease as primary in the archive.
+//   - A log entry stays uncommitted for stallTimeout.
+//
+// It returns errNotNeeded if the leadership ends or the voter is removed.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
 	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
@@ -109,7 +115,8 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append handles an AppendEntries request from this node, as leader, to the archive voter.
+// append handles an AppendEntries request from this node, as leader, to the archive voter (an object store that
+// casts the third vote). It blocks until that voter is needed.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -122,8 +129,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		// A new leader's no-op entry is soon followed by its candidacy for primary. Wait, so that one write to the
-		// store covers both.
+		// A new leader appends a no-op entry, and soon afterwards an entry that makes it a candidate for
+		// primary. Wait briefly for the second entry, so that one write to the archive stores both.
 		a.awaitEntry(upTo, candidacyDelay)
 	}
 	ctx, cancel := a.context()
@@ -139,8 +146,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		// The request carried no entries. Delay the response, so that an idle Raft does not send the next request
-		// immediately.
+		// Raft sent no entries because it is idle. Delay returning to Raft, which would otherwise soon send
+		// another empty request to the archive.
 		a.awaitEntry(upTo, a.transport.idleInterval)
 	}
 	return nil
@@ -160,10 +167,12 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a heartbeat to the archive voter may succeed without contacting the store. It
-// may if this host recently wrote the voter's record in this term. It also may if requests to the store have
-// been pending or failing for less than stallTimeout. A wrong answer only makes the Raft leader step down
-// later, which does not affect safety.
+// recentlyAcked reports whether a Raft heartbeat to the archive voter may succeed without a request to the
+// object store. That is allowed in two cases:
+//   - This host recently confirmed, in the given term, that it was the last to write the voter's state.
+//   - Requests to the store are pending or failing, but for less than stallTimeout so far.
+//
+// A wrong true result only makes the Raft leader step down later, which does not affect safety.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {
@@ -189,9 +198,9 @@ func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
 	return ctx, cancel
 }
 
-// Disk returns a function that reads this node's Raft snapshot and log for the archive voter's record. The
-// function fails unless this node is the leader in term both before and after reading. A leader only
-// appends, so the result is consistent.
+// Disk returns a function that reads this node's Raft snapshot and log, so that they can be copied to the
+// archive. The function fails unless this node is the leader of the given term both before and after reading. A
+// leader never overwrites its entries, so the result is consistent.
 func (c *Consensus) Disk(term uint64) archivevoter.Log {
 	return func(archivevoter.Raft) (archivevoter.Raft, error) {
 		a := c.archive
@@ -227,7 +236,8 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if len(next.Entries) > snapshotThreshold && a.snapshotting.CompareAndSwap(false, true) {
 			go func() { // exits at the latest when Raft shuts down
 				defer a.snapshotting.Store(false)
-				// If the snapshot fails, the next write to the archive voter starts another.
+				// Ignore the error. If the snapshot fails, the log stays too long, so the next call tries
+				// again.
 				_ = c.raft.Snapshot().Error()
 			}()
 		}

@@ -74,10 +74,12 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 // A clean shutdown also copies the values to the log store, where older versions of lsnode read them. If an
 // older version has since written newer values there, those take precedence.
 type ballots struct {
-	store           *raftboltdb.BoltStore
-	path            string
-	current         ballot
-	pendingVoteTerm uint64 // term of the vote being cast; written to disk when Raft sets the candidate
+	store   *raftboltdb.BoltStore
+	path    string
+	current ballot
+	// pendingVoteTerm is the term of the vote being cast. Raft stores a vote's term and candidate in two calls,
+	// and the second call writes both to disk.
+	pendingVoteTerm uint64
 }
 
 var _ raft.StableStore = (*ballots)(nil)
@@ -122,7 +124,7 @@ func (b *ballots) read() error {
 	return nil
 }
 
-// stored returns the term and vote from the log store.
+// stored returns the term and vote from the bbolt log store, where older versions of lsnode keep them.
 func (b *ballots) stored() (s ballot, err error) {
 	absent := func(err error) error {
 		if errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -147,7 +149,8 @@ func (b *ballots) forgetBootstrap() {
 	}
 }
 
-// close copies the term and vote to the log store, where older versions of lsnode read them.
+// close copies the current Raft term and vote into the bbolt log store, so that a downgrade is safe. Older
+// versions of lsnode read them from there and not from the ballot file.
 func (b *ballots) close() error {
 	stored, err := b.stored()
 	if err != nil || stored.Term == b.current.Term && stored.VoteTerm == b.current.VoteTerm {
@@ -162,7 +165,7 @@ func (b *ballots) close() error {
 	return b.store.Set([]byte(keyCandidate), b.current.Candidate)
 }
 
-// write durably stores next. If it fails, the previous ballot remains intact.
+// write durably stores a new term and vote. If it fails, the previous values remain intact.
 func (b *ballots) write(next ballot) error {
 	next.Sequence = b.current.Sequence + 1
 	var lines [2][]byte

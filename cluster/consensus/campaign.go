@@ -15,12 +15,13 @@ import (
 func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 
 // Campaign makes this node, which must be a voter, start an election immediately, even if it has just heard
-// from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request
-// of a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for the
-// result. On the leader it does nothing and began is true.
+// from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request of
+// a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for the
+// result. On the leader it does nothing and returns true.
 //
-// If this node is already a candidate, Campaign does nothing and began is false. If that election began with
-// a timeout, voters that still follow the old leader reject it. One of them can call Campaign instead.
+// If this node is already a candidate, Campaign does nothing and returns false. Its running election may fail,
+// because voters that still follow the old leader reject a candidate that merely timed out. Such a voter can
+// call Campaign itself instead.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -56,9 +57,9 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried raises the election timeout to at least archiveElectionTimeout if on is true, and otherwise
-// restores it. The archive voter needs the extra time: its vote takes a read and a write in the store, and
-// does not count if it arrives after the timeout.
+// Unhurried raises Raft's election timeout to at least archiveElectionTimeout or, if its argument is false,
+// restores the normal timeout. The longer timeout is needed when the archive is a voter. Its vote takes slow
+// requests to an object store, and Raft ignores a vote that arrives after the timeout.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

@@ -14,22 +14,23 @@ const Protocol = "lsnode-raft/1"
 
 // Timing holds Raft's timeouts. All nodes of a cluster should use the same values.
 type Timing struct {
-	// Heartbeat is how long a follower waits without contact from the leader before it attempts an election.
-	// The leader sends ten heartbeats in that time. Default 400 ms.
+	// Heartbeat is the minimum time that a follower waits without contact from the leader before it attempts an
+	// election. The leader sends each voter five to ten heartbeats in that time. Default 400 ms.
 	Heartbeat time.Duration
-	// Election is the timeout after which an undecided election is repeated. It also limits each step of a
-	// leadership transfer. It must be at least Heartbeat, which is the default.
+	// Election is the minimum time after which an undecided election is repeated. It also limits how long a
+	// leadership transfer waits for its target to catch up, and to be elected. It must be at least Heartbeat,
+	// which is the default.
 	Election time.Duration
 	// LeaderLease is how long a leader waits without responses from a quorum before it steps down. It must be
 	// at most Heartbeat, which is the default.
 	LeaderLease time.Duration
-	// Commit is the interval at which the leader sends the commit index to followers when there are no new
-	// entries. It does not delay commits on the leader. Default 10 ms.
+	// Commit is roughly how soon the leader sends a new commit index to followers when there are no new entries
+	// to carry it. It does not delay commits on the leader. Default 10 ms.
 	Commit time.Duration
-	// Silence is how long all other voting hosts must be unresponsive before the archive voter is used (package
-	// archivevoter). Default 200 ms.
+	// Silence is how long all other voting hosts must be unresponsive before this node turns to the archive
+	// voter (an object store that casts the third vote). Default 200 ms.
 	Silence time.Duration
-	// Network is the timeout for one request or connection attempt. Default 2 s.
+	// Network is the timeout for one request or connection attempt to another node. Default 2 s.
 	Network time.Duration
 }
 
@@ -68,8 +69,8 @@ type Config struct {
 	// Resolve returns a node's current "host:port" address, or "" to use the address in Raft's configuration.
 	// Optional.
 	Resolve func(nodeID string) string
-	// Refuse reports whether to reject connections from a node. It is needed because Raft trusts any peer that
-	// claims to be the leader. By default no node is rejected.
+	// Refuse reports whether to reject incoming connections from a node that is not in Raft's configuration. It
+	// is needed because Raft trusts any peer that claims to be the leader. By default no node is rejected.
 	Refuse func(nodeID string) bool
 	// Witness reports whether a node is a witness. A leadership transfer without an explicit target never picks
 	// a witness. By default no node is one.

@@ -21,7 +21,7 @@ type Consensus struct {
 	// ready holds the same instance as the raft field, or nil during startup. Callbacks use it because they
 	// may run before that field is set.
 	ready      atomic.Pointer[raft.Raft]
-	voterCache atomic.Pointer[voterCache] // cache for Voters
+	voterCache atomic.Pointer[voterCache] // cached result of the Voters method
 	store      *raftboltdb.BoltStore
 	ballots    *ballots
 	stream     *streamLayer
@@ -158,7 +158,8 @@ func (c *Consensus) options() *raft.Config {
 	return o
 }
 
-// watch publishes every leadership change until Close.
+// watch runs until Close. It updates c.leadership, and wakes its waiters, whenever Raft reports a change of
+// leader.
 func (c *Consensus) watch() {
 	for {
 		select {
@@ -176,7 +177,8 @@ func (c *Consensus) watch() {
 	}
 }
 
-// readState sets hasState according to whether this node has ever been a cluster member.
+// readState sets c.hasState to whether the stores contain Raft state, which means that this node has been a
+// cluster member.
 func (c *Consensus) readState(log raft.LogStore, snapshots raft.SnapshotStore) error {
 	last, err := log.LastIndex()
 	if err != nil {
@@ -221,7 +223,8 @@ func (c *Consensus) Close() error {
 		err = c.transport.Close()
 		c.transport.CloseStreams()
 		shutdown := c.raft.Shutdown()
-		// This stops the watch goroutine. Raft is already shutting down, so it will not block sending on leaderCh.
+		// Stop the background goroutines, including the reader of leaderCh. Raft is already shutting down, so
+		// it does not block on sending to that channel.
 		close(c.closed)
 		c.wg.Wait()
 		err = errors.Join(err, shutdown.Error(), c.ballots.close(), c.store.Close())

@@ -15,12 +15,14 @@ import (
 // On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
 // diverge permanently, and a candidate's term could move backward.
 type heartbeatRouter struct {
-	handler func(raft.RPC) // Raft's function for handling a heartbeat outside its main loop; set before the raft field
-	loop    chan raft.RPC  // delivers RPCs to Raft's main loop, except heartbeats that are passed to handler
+	// handler is Raft's function for handling a heartbeat outside its main loop. It is set during startup,
+	// before the fast path is enabled.
+	handler func(raft.RPC)
+	loop    chan raft.RPC // delivers RPCs to Raft's main loop, except heartbeats that are passed to handler
 	closed  <-chan struct{}
 
-	// raft is nil until observe is registered to receive Raft's state changes. While it is nil, all heartbeats
-	// go to the main loop.
+	// raft is the running Raft instance. It is nil during startup, until this router is subscribed to Raft's
+	// state changes. While it is nil, no heartbeat bypasses Raft's main loop.
 	raft  atomic.Pointer[raft.Raft]
 	calls sync.RWMutex // read-locked while handler runs
 }

@@ -115,9 +115,11 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 			return errors.New("the target node was not elected")
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-again.C: // retry: a delayed heartbeat can turn the target back into a follower
+		// Tell the intended new leader again to campaign. A delayed heartbeat from this node may have turned it
+		// back into a follower.
+		case <-again.C:
 			if c.VerifyLeader(ctx) == nil {
-				// The error is ignored: if every retry fails, the expired case returns an error.
+				// Ignore the error. If every retry fails, the loop times out and returns an error.
 				_ = c.timeoutNow(raft.ServerID(target.ID))
 			}
 		}
@@ -189,8 +191,8 @@ func (c *Consensus) pickTarget(ctx context.Context, nodeID string) (Member, erro
 	}
 }
 
-// eligibleTargets returns the other voting hosts that match nodeID. An empty nodeID matches all but
-// witnesses.
+// eligibleTargets returns the voters that may take over leadership, which excludes this node and the archive.
+// If nodeID is set, only that node is considered. Otherwise witnesses are also excluded.
 func (c *Consensus) eligibleTargets(nodeID string) []Member {
 	return slices.DeleteFunc(c.Configuration(), func(m Member) bool {
 		return !m.Voter || archivevoter.Is(m.ID) || m.ID == c.config.Mux.NodeID() || nodeID != "" && m.ID != nodeID ||

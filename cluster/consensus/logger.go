@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// repeatInterval is how long duplicates of a Raft log message are suppressed. Raft logs every failed
-// heartbeat.
+// repeatInterval is how long duplicates of a Raft log message are suppressed, except at debug level. Without
+// this limit, every failed heartbeat would be logged.
 const repeatInterval = 10 * time.Second
 
 // routineMessages lists prefixes of messages that occur at every start or join. They are logged at debug
@@ -68,8 +68,9 @@ func (s *logSink) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	s.logger.Log(ctx, to, msg, args...)
 }
 
-// aboutArchive reports whether a message concerns the archive voter. That voter is not contacted until it
-// is needed, and its real failures are reported elsewhere.
+// aboutArchive reports whether the arguments of a Raft log message name the archive voter (an object store that
+// casts the third vote). Such messages are noise, because requests to that voter fail on purpose while it is
+// not needed. Its real failures are reported elsewhere.
 func aboutArchive(args []any) bool {
 	for _, arg := range args {
 		switch arg := arg.(type) {
