@@ -55,7 +55,7 @@ func TestParseToken(t *testing.T) {
 			t.Errorf("%q is another token", text)
 		}
 	}
-	// decodes to the same secret as sample, but sets an unused bit of the last base32 character
+	// This text decodes to the same secret as sample, but sets an unused bit of the last base32 character.
 	other := sample[:len(sample)-1] + "r"
 	for _, text := range []string{
 		"", "lsn1-", "lsn2" + sample[4:], sample[5:], sample[:len(sample)-1], sample + "a",

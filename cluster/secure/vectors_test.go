@@ -1,6 +1,7 @@
 package secure_test
 
-// Test vectors, computed independently with HKDF-SHA-256 (RFC 5869) over the bytes 00 01 02 ... 1f.
+// These test vectors are the values that must be derived from the token with the secret 00 01 02 ... 1f. They
+// were computed independently with HKDF-SHA-256 (RFC 5869).
 const (
 	wantKeyID      = "954ab66956f31f78"
 	wantGossipKey  = "100955d37d780b9eb864b10b0da8b2af152eb52fb8a0efd9f1e4468898335ea2"

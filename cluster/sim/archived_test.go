@@ -12,25 +12,30 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// archiveWorld simulates an archive and the successive clusters that own it, called lives: the original
-// cluster, plus one for each bootstrap from the archive. The ownership file, cluster.json, is handled by
-// production code. The rest of the archive is modelled as one list of positions per epoch.
+// archiveWorld simulates an archive and the successive clusters that own it: the original cluster, plus one for
+// each bootstrap from the archive. The code calls each such cluster a life. Production code handles the
+// ownership file, cluster.json. The rest of the archive is modeled as one list of positions per epoch.
 type archiveWorld struct {
 	ctx   context.Context
 	rules lifeRules
 	rand  *rand.Rand
 	store *store.Memory
-	// key proves ownership of the archive. It comes from the newest cluster's token, and bootstraps use it.
+	// key is the secret that proves ownership of the archive. A cluster that is bootstrapped from the archive
+	// starts with this key. The key changes when the archive's current owner rotates its token.
 	key      []byte
 	dirs     map[uint64]*epochDir // archived data, by epoch
 	lives    []*life              // all clusters that have started
 	youngest *life                // the last cluster to claim the archive; it may not have started yet
-	restores []*bootstrap         // bootstraps in progress
+	// restores holds the unfinished attempts to start a new cluster from the archive.
+	restores []*bootstrap
 
-	terms  map[uint64]*life                  // the cluster that had a primary in each epoch
+	// terms maps each epoch to the cluster that had a primary in it, to detect two clusters that use the same
+	// epoch.
+	terms  map[uint64]*life
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// epochRanges holds the first epoch that state.Beyond assigns to each node ID in use. newNodeID uses it to
-	// keep these epoch ranges distinct.
+	// epochRanges is the set of state.Beyond(0, id) for all node IDs generated so far. state.Beyond hashes a
+	// node's ID to choose the epoch at which the node continues after a recovery or restore. The set lets
+	// newNodeID skip an ID whose hash collides with an earlier one.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -38,12 +43,16 @@ type archiveWorld struct {
 	trace     []string
 }
 
-// epochDir is the data that the primary of one epoch has archived.
+// epochDir models the archive's directory for one epoch. It holds the commits that the epoch's primary has
+// archived.
 type epochDir struct {
-	of     *life
-	parent uint64           // epoch of the directory that this one continues, or 0
-	branch int              // number of positions inherited from the parent
-	log    []state.Position // positions after the inherited ones
+	of *life
+	// parent is the earlier epoch whose archived history this epoch continues, or 0 if there is none.
+	parent uint64
+	// branch is the number of commits that this epoch inherits from the archived history of an earlier epoch.
+	branch int
+	// log holds the commits archived in this epoch, without those inherited from earlier epochs.
+	log []state.Position
 }
 
 func newArchiveWorld(ctx context.Context, seed uint64, r lifeRules) *archiveWorld {
@@ -96,9 +105,10 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership claims the archive for cluster l, as its primary does before writing there. The claim must
-// succeed if l is the newest cluster and fail otherwise; anything else is reported as a violation. A success
-// is cached for a few calls.
+// checkOwnership tries to claim the archive for the given cluster, as a primary does before it writes there.
+// Several clusters share the archive, and only the most recently bootstrapped one may succeed. Any other
+// outcome is reported as an invariant violation. After a success, up to three further calls skip the check,
+// unless the cluster's epoch or members change.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -130,7 +140,8 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	return err
 }
 
-// archive uploads the positions that cluster l has acknowledged, if l owns the archive.
+// archive copies the given cluster's acknowledged commits to the simulated archive. It does nothing if the
+// cluster's ownership check fails, or if no commit of the current epoch is acknowledged yet.
 func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {
@@ -143,8 +154,9 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// branch creates the archive directory for an epoch. Its parent is the newest older directory that shares
-// history with cluster l.
+// branch returns a new archive directory for one epoch of the given cluster. The directory continues the
+// history of an earlier epoch. It picks the highest earlier epoch whose archived history contains a commit that
+// the cluster has acknowledged.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)
@@ -168,7 +180,8 @@ func (a *archiveWorld) epochs() (all []uint64) {
 	return all
 }
 
-// content returns the archived history up to the end of an epoch's directory.
+// content returns the commits archived in the given epoch, preceded by those that it inherits from earlier
+// epochs.
 func (a *archiveWorld) content(epoch uint64) []state.Position {
 	f := a.dirs[epoch]
 	if f == nil {
@@ -177,7 +190,7 @@ func (a *archiveWorld) content(epoch uint64) []state.Position {
 	return append(slices.Clone(a.content(f.parent)[:f.branch]), f.log...)
 }
 
-// newest returns the history that a restore would use.
+// newest returns the archived commit history of the highest epoch, which a restore would use.
 func (a *archiveWorld) newest() []state.Position {
 	if epochs := a.epochs(); len(epochs) > 0 {
 		return a.content(epochs[0])
@@ -195,7 +208,8 @@ type bootstrap struct {
 	life  *life
 }
 
-// restore starts a new bootstrap or advances an existing one by one step.
+// restore either starts a new attempt to bootstrap a cluster from the archive, or advances an unfinished
+// attempt by one step.
 func (a *archiveWorld) restore() {
 	if len(a.restores) == 0 || len(a.restores) < 3 && a.rand.IntN(4) == 0 {
 		if r := a.startBootstrap(); r != nil {
@@ -214,8 +228,9 @@ func (a *archiveWorld) restore() {
 	a.restores = slices.Delete(a.restores, i, i+1)
 }
 
-// startBootstrap reads the archive for a new bootstrap. It returns nil if the archive is empty or a member
-// listed in it is reachable.
+// startBootstrap starts an attempt to create a new cluster from the archive's data. It returns nil if the
+// archive is empty. It also returns nil if a node that the archive lists as a member is reachable, because the
+// old cluster is then still running.
 func (a *archiveWorld) startBootstrap() *bootstrap {
 	own, err := owner.Read(a.ctx, a.store)
 	if err != nil {
@@ -242,8 +257,8 @@ func (a *archiveWorld) startBootstrap() *bootstrap {
 	return r
 }
 
-// claim claims the archive for a new cluster. It returns false if the owner record has changed since it was
-// read.
+// claim transfers the archive to the cluster that r is bootstrapping, and reports whether it succeeded. The
+// transfer fails if the ownership file, cluster.json, has changed since r read it.
 func (a *archiveWorld) claim(r *bootstrap) bool {
 	err := r.own.Renew(a.ctx, a.store, r.floor)
 	if errors.Is(err, store.ErrChanged) {

@@ -8,13 +8,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// archiveVoter reports whether this node plays the archive voter. The archive voter never becomes primary,
-// stores the data sent to it, and has a new identity each time it becomes a voter.
+// archiveVoter reports whether this node plays the archive voter, the object store that casts a third vote
+// beside two hosts. The archive voter stores the data sent to it but never becomes primary. It has a new
+// identity each time it becomes a voter.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the node that gains or loses its vote next, or n.i for no change. That is normally
-// the randomly picked node. The archive voter is the exception, because it may vote only beside exactly two
-// hosts. With any other number of voting hosts, it is not added, and if it votes it is removed first.
+// nextVoterChange returns the index of the node that gains or loses its vote next, or this node's own index for
+// no change. The result is normally the picked argument.
+//
+// The exception is the archive voter, an object store meant to cast the third vote beside two hosts. Unless
+// exactly two hosts vote, the archive voter is never added. If it already votes, it is removed before any other
+// change.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -35,13 +39,14 @@ func (s set) only() (i int) {
 	return i
 }
 
-// shipsTo reports whether the primary sends its log to a node this time. Hosts always get it. The archive
-// voter gets it half of the time, because in production it is used only while the other host is down or
-// slow.
+// shipsTo decides whether the primary includes the given node in one broadcast of its log. Ordinary nodes are
+// always included. The archive voter (an object store that casts the third vote) is included half of the time.
+// That models production, where the primary sends it nothing while both hosts are healthy.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol gives the archive voter an empty log and a new identity if it is about to gain its vote. For other
-// nodes it does nothing.
+// enrol prepares a node for a change of its vote. If the node is the archive voter (an object store that casts
+// the third vote) and is being added, enrol gives it an empty log and a new identity. Otherwise enrol does
+// nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
@@ -52,7 +57,8 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 	}
 }
 
-// replace sometimes replaces a host that was just removed with a new, empty one.
+// replace sometimes replaces a host that has just lost its vote with a new, empty host. It does so only in
+// simulations in which the archive can vote.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
@@ -60,7 +66,8 @@ func (w *world) replace(before set, node int) {
 	}
 }
 
-// wipe erases a node's data and what other nodes know about it, as if a node with a new ID had replaced it.
+// wipe erases a node's log, as if a node with a new ID had replaced it. The other nodes forget the node's
+// position, unless the test injects the sameHost bug.
 func (n *node) wipe() {
 	n.w.tracef(n, "is another one")
 	n.log, n.durable = nil, 0
@@ -74,7 +81,7 @@ func (n *node) wipe() {
 }
 
 // TestNoViolationWithArchive checks that no acknowledged commit is lost while hosts are added, removed and
-// replaced alongside the archive voter.
+// replaced. In these runs, the archive can cast a third vote when two hosts vote.
 func TestNoViolationWithArchive(t *testing.T) {
 	for _, nodes := range []int{3, 4, 5} {
 		t.Run(fmt.Sprint(nodes-1, " hosts at most"), func(t *testing.T) {
@@ -97,8 +104,8 @@ func TestNoViolationWithArchive(t *testing.T) {
 	}
 }
 
-// TestEachRuleWithArchive disables, one at a time, the safety rules for changing voters in a cluster with
-// an archive voter, and expects an invariant violation each time.
+// TestEachRuleWithArchive checks that the safety rules for changing voters are necessary in a cluster whose
+// archive can vote. It disables one rule at a time and expects an invariant violation.
 func TestEachRuleWithArchive(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes int
@@ -125,7 +132,8 @@ func TestEachRuleWithArchive(t *testing.T) {
 	}
 }
 
-// withArchive makes the last node play the archive voter, initially without a vote.
+// withArchive makes the last node play the archive voter, an object store that can cast a third vote.
+// Initially, only the first two hosts vote.
 func (w *world) withArchive() {
 	last := len(w.nodes) - 1
 	w.archiveNode = set(0).toggle(last)

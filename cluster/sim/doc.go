@@ -1,46 +1,52 @@
-// Package sim contains deterministic simulation tests of elections, the sync barrier and voter changes.
-// They run the pure packages state, lease and promote inside a small model of Raft, the log and
-// acknowledgements. Messages are lost, delayed, reordered and duplicated; nodes crash and lose unsynced
-// data; clocks drift; elections are forced at any time; a deposed leader finds out late; fencing is slow;
-// and the requester of a voter change may give up before it completes. A seed determines the whole run,
-// which is called a schedule.
+// Package sim contains deterministic simulation tests of elections, commit acknowledgement and voter changes.
+// The tests run the production packages state, lease and promote inside a small model of Raft and of log
+// replication. A seed determines a whole run, which is called a schedule.
 //
 //	event queue (true time) ──▶ node: Raft, Voter, Holder, log ──▶ messages ──▶ event queue
 //	                                   │
 //	                            committed entries ──▶ state.Apply
 //
-// The simulation checks that no two nodes may write at the same time (an application can write until the
-// lease expires, even if lsnode has died), that Raft commits only one entry per index, that no epoch has
-// two primaries, and that a new primary has every position that a sync could have acknowledged.
+// Messages are lost, delayed, reordered and duplicated. Nodes crash and lose unsynced data, and their clocks
+// drift. Elections are forced at any time, a deposed leader finds out late, and closing a database to writers
+// is slow. A primary may stop waiting for a voter change before the change completes.
 //
-// Each safety rule can be disabled by a field of rules, and a test shows that the simulation then finds a
-// violation. With LSNODE_LONG=1, the tests run 400,000 schedules with all rules enabled, and search for
-// each violation from seed 0. Otherwise they start with the seed that the long run found, because some
-// violations appear in only one of tens of thousands of schedules.
+// The simulation checks these invariants:
+//   - No two nodes may write at the same time. An application can write until the lease expires, even if lsnode
+//     has died.
+//   - Raft commits only one entry per index.
+//   - No epoch has two primaries.
+//   - A new primary has every commit that was acknowledged as durable on a quorum.
 //
-// Two rules each suffice to prevent the scenario of figure 8 in the Raft paper: a sync counts only
-// positions of the current epoch, and only positions on the timeline compete in a promotion. The scenario
-// occurs when both are disabled.
+// Each field of the rules type disables one safety rule, and tests show that the simulation then finds a
+// violation. Some violations appear in only one of tens of thousands of schedules, so these tests start with a
+// seed known to show the violation. LSNODE_LONG=1 runs 250 times as many schedules with all rules enabled, and
+// makes most searches for a violation start at seed 0.
+//
+// Two rules each prevent the lost commit of figure 8 in the Raft paper, so that test disables both. One rule is
+// that a primary acknowledges only commits of its own epoch. The other is that a candidate ignores log entries
+// that an earlier failover discarded.
 //
 // Further tests cover these situations:
-//   - A running node's disk is cloned and the clone starts (twin_test.go). While some node can reach both
-//     instances, the clone neither votes nor promises. If a partition hides them from each other, the
-//     member votes twice, and a test shows the consequences.
-//   - A cluster is bootstrapped from its archive while the old cluster still runs (lives_test.go). Each
-//     such incarnation is called a life. A failover is a single event there; the subjects are archive
-//     ownership, the lives' epochs and the result of a restore.
-//   - The hosts that a recovery dropped return together, while the recovered host and the archive come and
-//     go (split_test.go). An election is a single event there too.
-//   - The archive votes alongside two hosts while hosts are added, removed and replaced
-//     (archivevoter_test.go). It has a new identity and no data each time it becomes a voter. Package two
-//     tests its decision rules.
+//   - A running node's disk is cloned, and the clone starts (twin_test.go). The clone must not vote or grant
+//     leases while the original keeps running and some node can reach both. If a partition separates the two,
+//     each can vote, and a test shows the consequences.
+//   - A new cluster is bootstrapped from the archive while the old cluster still runs (lives_test.go). The code
+//     calls each such cluster a life. The tests check archive ownership, the clusters' epochs and the result of
+//     a restore. They model a failover as a single event.
+//   - "lsnode recover" makes one host the only member, and the removed hosts later return together
+//     (split_test.go). The recovered host and the archive fail and come back at random. An election is modeled
+//     as a single event.
+//   - The archive casts a third vote beside two hosts, while hosts are added, removed and replaced
+//     (archivevoter_test.go). The archive has a new identity and no data each time it becomes a voter. The
+//     tests in cluster/sim/two cover how it decides its vote.
 //
-// Adaptive timing has a smaller model of its own (levels_test.go) around the same lease code. The level
-// changes at any time, nodes learn of it late or never, writes of a voter's record are slow, fail or are
-// cut off by a crash, and nodes restart with another setting or an older binary. Each of its safety rules
-// is removed once as well. Raft's timers and the rule that chooses the level affect only availability, and
-// are not modelled.
+// Adaptive timing, which changes the lease duration at run time, has a smaller model of its own
+// (levels_test.go). That model runs the same lease code. The duration changes at any time, and nodes learn of
+// the change late or never. Each voter stores the longest duration that it may grant, and those disk writes are
+// slow, fail or are cut off by a crash. Nodes restart with another --timing setting or an older binary. A test
+// disables each safety rule of adaptive timing in turn. Raft's timers and the policy that chooses the duration
+// affect only availability, and are not modeled.
 //
-// The main simulation does not model Raft snapshots, multiple databases, failed fences, or anything that
-// package cluster tests with real sockets.
+// The main simulation does not model Raft snapshots, multiple databases, real sockets, or a failure to close a
+// database to writers.
 package sim

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// levelPrimary is the state of a [levelNode] as candidate and primary.
+// levelPrimary is the state that a simulated host has while it is a candidate or the primary. It is embedded in
+// [levelNode].
 type levelPrimary struct {
 	epoch    uint64 // epoch in which this node is a candidate or the primary, or 0
 	answered set
@@ -15,14 +16,16 @@ type levelPrimary struct {
 	open     bool
 }
 
-// levelArchive is the archive voter's object in the store.
+// levelArchive models the object in which the archive, acting as the third voter, stores the primary's lease
+// and the highest epoch that it has voted for.
 type levelArchive struct {
 	claim    archivevoter.Claim
-	version  int // incremented by each renewal
+	version  int // incremented each time the archive accepts a lease renewal
 	promised uint64
 }
 
-// archiveVoterIndex is the archive voter's node index in a two-host cluster, where the hosts are 0 and 1.
+// archiveVoterIndex is the node index of the archive, which casts the third vote in a two-host cluster. The
+// hosts have the indexes 0 and 1.
 const archiveVoterIndex = 2
 
 // campaign makes this node a candidate for primary in a new epoch and asks every voter to accept it. It
@@ -44,8 +47,9 @@ func (n *levelNode) campaign() {
 	}
 }
 
-// collect records that a voter has accepted this candidate. It promotes the candidate once a quorum that
-// includes the candidate itself has accepted, unless a newer candidacy exists.
+// collect counts one voter's vote for this node to become primary in the given epoch. It promotes the node once
+// a quorum, including the node itself, has voted. It ignores the vote if any node has since campaigned in a
+// higher epoch.
 func (n *levelNode) collect(epoch uint64, voter int) {
 	if n.epoch != epoch || n.w.epoch != epoch || n.holder != nil {
 		return
@@ -65,7 +69,8 @@ func (n *levelNode) collect(epoch uint64, voter int) {
 	})
 }
 
-// renew sends one round of lease renewals and schedules the next, until the term ends.
+// renew asks every voter to renew this primary's lease, and repeats periodically. If the lease has expired
+// while the databases are open for writes, the primary steps down instead.
 func (n *levelNode) renew(epoch uint64) {
 	if n.epoch != epoch {
 		return
@@ -92,7 +97,8 @@ func (n *levelNode) renew(epoch uint64) {
 	n.after(asked.Renewal, func() { n.renew(epoch) })
 }
 
-// credit extends the primary's lease by the duration that a voter granted in response to a renewal.
+// credit counts one voter's response to a lease renewal toward the primary's lease. The granted duration is
+// measured from when the renewal was sent.
 func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked lease.Timing, granted time.Duration) {
 	if n.epoch != epoch {
 		return
@@ -154,7 +160,7 @@ func (n *levelNode) endTerm() {
 }
 
 // archiveTiming returns the duration and safety margin that this host assumes for a lease granted by the
-// archive voter.
+// archive, the third voter of a two-host cluster.
 func (n *levelNode) archiveTiming() archivevoter.Timing {
 	if t := n.level.Timing(); n.w.without.archiveFollows {
 		return archivevoter.Timing{Lease: t.Lease, Margin: t.Margin}
@@ -162,8 +168,8 @@ func (n *levelNode) archiveTiming() archivevoter.Timing {
 	return archivevoter.Timing{Lease: 10 * time.Second, Margin: time.Second}
 }
 
-// renewArchive writes this primary's lease claim to the store, unless the archive voter has promised a
-// higher epoch.
+// renewArchive renews this primary's lease with the archive, the third voter of a two-host cluster. The archive
+// ignores the renewal if it has voted for a candidate with a higher epoch.
 func (n *levelNode) renewArchive(epoch uint64) {
 	a, t, sent := n.w.archive, n.archiveTiming(), n.clock()
 	n.w.transmit(n.i, archiveVoterIndex, func() {
@@ -181,9 +187,10 @@ func (n *levelNode) renewArchive(epoch uint64) {
 	})
 }
 
-// askArchive polls the store until the other host's lease claim has expired, and then counts the archive's
-// vote. The version argument is the version of the archive voter's object that the candidate last saw, and
-// since is when it first saw that version.
+// askArchive obtains the archive's vote for this candidate in a two-host cluster. A primary renews its lease by
+// rewriting an object in the archive. If the other host may still hold that lease, askArchive polls until the
+// object has been unchanged for a full lease duration. The version argument is the object's version at the last
+// poll, and the since argument is when the candidate first saw that version.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

@@ -10,32 +10,55 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// levelRules lists the safety rules of adaptive timing. Each true field disables one, with the effect
-// described next to it.
+// levelRules selects safety rules to disable in the simulation of adaptive timing, which changes the lease
+// duration at run time. Each true field injects one bug.
 type levelRules struct {
-	unstated       bool // a voter waits only for its own timing level's lease duration, even if it granted a longer one
-	creditCurrent  bool // the primary counts a grant with its current timing level's duration, not the one it requested
-	creditAsked    bool // the primary assumes the requested lease, although the voter granted less
-	creditMargin   bool // the primary always uses the shortest lease's safety margin, even for a longer lease
-	grantEarly     bool // a voter grants a longer lease before that duration is stored on disk
-	grantUnstored  bool // a voter grants a longer lease although storing that duration on disk failed
-	grantLowering  bool // a voter still grants long leases while it is writing a shorter maximum duration to disk
-	settingUnsaved bool // a lease duration set with --timing is not stored on disk
-	// a restarted voter waits only for its configured lease duration, not for the maximum stored on disk
+	// unstated injects a bug: after granting a long lease, a voter makes candidates wait only for the shorter
+	// duration that it currently uses itself.
+	unstated bool
+	// creditCurrent injects a bug: if the primary's lease duration changes while a renewal is in flight, the
+	// primary assumes that the voter granted the new duration.
+	creditCurrent bool
+	// creditAsked injects a bug: the primary assumes that it got the requested lease duration, even if the
+	// voter granted less.
+	creditAsked bool
+	// creditMargin injects a bug: the primary uses the safety margin of the shortest lease even for a longer
+	// lease.
+	creditMargin bool
+	// grantEarly injects a bug: a voter grants a longer lease before it has stored that duration on disk.
+	grantEarly bool
+	// grantUnstored injects a bug: a voter grants a longer lease although it failed to store that duration on
+	// disk.
+	grantUnstored bool
+	// grantLowering injects a bug: a voter keeps granting long leases while it lowers the maximum lease
+	// duration stored on its disk.
+	grantLowering bool
+	// settingUnsaved injects a bug: a lease duration set with --timing is not stored on disk.
+	settingUnsaved bool
+	// shortStartWait injects a bug: a restarted voter makes candidates wait only for its configured lease
+	// duration. It should use the longest duration that it may have granted, which is stored on disk.
 	shortStartWait bool
-	// a deposed primary waits only for its configured lease duration, not for the maximum stored on disk
-	shortDeposed  bool
-	askUnrecorded bool // a primary requests a longer lease than the maximum duration stored on its own disk
-	// a voter lowers the maximum lease duration on disk before the longer leases that it granted have expired
+	// shortDeposed injects a bug: a deposed primary makes candidates wait only for its configured lease
+	// duration. It should use the longest duration that it may have requested, which is stored on disk.
+	shortDeposed bool
+	// askUnrecorded injects a bug: a primary requests a longer lease without first storing that duration on its
+	// own disk.
+	askUnrecorded bool
+	// lowerPromised injects a bug: a voter lowers the maximum lease duration stored on its disk while longer
+	// leases that it granted are still valid.
 	lowerPromised bool
-	// a restarted voter lowers the maximum lease duration on disk while earlier leases may still be valid
+	// lowerStarting injects a bug: a voter lowers the maximum lease duration stored on its disk while leases
+	// from before its restart may still be valid.
 	lowerStarting bool
-	// the guard (the watchdog that stops writers) uses the margin of the current timing level, not of the
-	// lease that it enforces
+	// guardMargin injects a bug into the guard, the watchdog process that stops writers when the lease expires.
+	// The guard uses the safety margin of the node's current lease duration, although the lease was granted
+	// with another duration.
 	guardMargin bool
-	// each host times the archive voter's lease by its own timing level, instead of using fixed values
+	// archiveFollows injects a bug: each host applies its own current lease duration to leases granted by the
+	// archive, the third voter. All hosts should use one fixed duration.
 	archiveFollows bool
-	// an older binary starts although the voter may have granted a longer lease than that binary waits for
+	// oldStarts injects a bug: an older lsnode binary starts on a voter that may have granted long leases. That
+	// binary waits only for a short lease to expire, so it should refuse to start.
 	oldStarts bool
 }
 
@@ -45,20 +68,22 @@ type levelCounts struct {
 	terms, longTerms, raised, lowered, failedWrites, crashedWrites, shortened, disagreed, refusedStarts int
 }
 
-// levelWorld is one simulation run of timing level changes. It borrows the event queue and the network
-// faults of [world], and replaces Raft with its two guarantees that matter to leases: each candidacy gets a
-// higher epoch, and only the newest candidacy can be promoted. The level changes at arbitrary times, and
-// nodes learn of it late or never.
+// levelWorld is one simulation run in which the cluster's timing level, and with it the lease duration, changes
+// at arbitrary times. Nodes learn of a change late or never. The run borrows the event queue and the network
+// faults of [world]. It replaces Raft with the two guarantees that matter to leases: each new candidate gets a
+// higher epoch, and only the newest candidate can be promoted.
 type levelWorld struct {
 	*world
 	without levelRules
 	hosts   []*levelNode
 	voters  set
-	archive *levelArchive // the archive voter; nil unless there are exactly two hosts
-	level   lease.Level   // the cluster's timing level, which hosts learn of late or never
-	epoch   uint64        // epoch of the newest candidacy
-	term    uint64        // epoch of the newest promotion
-	totals  *levelCounts
+	// archive casts the third vote if there are exactly two hosts, and is nil otherwise.
+	archive *levelArchive
+	// level selects the cluster's lease duration. Hosts learn of a change late or never.
+	level  lease.Level
+	epoch  uint64 // highest epoch in which a host has campaigned to become primary
+	term   uint64 // epoch of the most recently promoted primary
+	totals *levelCounts
 }
 
 const levelLength = 40 * time.Second
@@ -101,7 +126,7 @@ func (w *levelWorld) run() string {
 	return w.violation
 }
 
-// repeat calls the given function at random intervals of at most limit.
+// repeat calls the given function again and again, at random intervals no longer than the limit argument.
 func (w *levelWorld) repeat(limit time.Duration, do func()) {
 	w.after(w.between(20*ms, limit), func() {
 		do()
@@ -127,7 +152,8 @@ func (w *levelWorld) transmit(from, to int, deliver func()) {
 	}
 }
 
-// changeLevel sets a random timing level. Half of the changes are followed by a fault.
+// changeLevel switches the cluster to a random timing level, which determines the lease duration. Half of the
+// changes are followed by a fault.
 func (w *levelWorld) changeLevel() {
 	w.level = lease.Level(w.rand.IntN(int(lease.LevelWAN) + 1))
 	for _, n := range w.hosts {
@@ -140,7 +166,8 @@ func (w *levelWorld) changeLevel() {
 	}
 }
 
-// fault crashes a node, breaks or repairs a disk or the network, or ends a term.
+// fault injects one random event. It restarts a host, breaks or repairs a disk or the network, or makes
+// primaries step down.
 func (w *levelWorld) fault() {
 	n := w.anyHost()
 	switch w.rand.IntN(10) {
@@ -150,7 +177,7 @@ func (w *levelWorld) fault() {
 		n.diskFails = w.chance(0.5)
 	case 3:
 		w.isolatePrimaries()
-	case 4: // The primary loses its network and, at the same time, the other hosts reboot.
+	case 4: // Cut the primary off from the other hosts, and restart those hosts at the same time.
 		w.isolatePrimaries()
 		for _, other := range w.hosts {
 			if !other.open {
@@ -185,8 +212,8 @@ func (w *levelWorld) isolatePrimaries() {
 	}
 }
 
-// checkOneWriter reports a violation if n and another host may both write. It is called whenever n updates
-// the time until which its applications can write.
+// checkOneWriter reports an invariant violation if applications may write both on host n and on another host.
+// It is called each time n sets a new write deadline from its lease.
 func (w *levelWorld) checkOneWriter(n *levelNode) {
 	for _, other := range w.hosts {
 		if other != n && other.mayWrite() && n.mayWrite() {
@@ -195,8 +222,9 @@ func (w *levelWorld) checkOneWriter(n *levelNode) {
 	}
 }
 
-// TestLevelsKeepOneWriter checks that no two nodes may write at once, and that no node answers a candidate while its
-// own applications may write, whatever the levels, settings, crashes and disk failures.
+// TestLevelsKeepOneWriter checks that no two nodes may write at once while the lease duration changes. It also
+// checks that no node votes for a new primary while its own applications may write. The runs include crashes,
+// disk failures and changes of the --timing setting.
 func TestLevelsKeepOneWriter(t *testing.T) {
 	for _, hosts := range []int{2, 3, 5} {
 		t.Run(fmt.Sprintf("%d hosts", hosts), func(t *testing.T) {
@@ -222,7 +250,7 @@ func TestLevelsKeepOneWriter(t *testing.T) {
 func TestEachLevelRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		hosts   int
-		found   uint64 // the first seed that shows the violation
+		found   uint64 // a seed known to show the invariant violation
 		without levelRules
 	}{
 		"a renewal states its duration":                   {3, 18, levelRules{unstated: true}},

@@ -6,14 +6,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// levelNode is a host of a [levelWorld]. It runs the real lease.Voter and lease.Holder, and models the disk,
-// the network and the guard process that stops writers. This file has the voter's side.
+// levelNode is a host in the simulation of changing lease durations, [levelWorld]. It runs the real lease.Voter
+// and lease.Holder, and models the disk, the network and the guard process that stops writers. This file
+// implements the host's role as a voter.
 type levelNode struct {
-	w         *levelWorld
-	i         int
-	offset    time.Duration
-	rate      float64
-	diskFails bool // storing the maximum lease reports an error, even if the write reached the disk
+	w      *levelWorld
+	i      int
+	offset time.Duration
+	rate   float64
+	// diskFails makes each attempt to store the maximum lease duration report an error. The write may still
+	// reach the disk.
+	diskFails bool
 
 	// Persistent state.
 	promised uint64
@@ -23,12 +26,18 @@ type levelNode struct {
 	up         bool
 	generation int
 	setting    levelSetting
-	level      lease.Level // the timing level that this node uses, which may differ from the cluster's
-	voter      *lease.Voter
-	stored     time.Duration // the maximum lease duration known to be on disk; zero during a write or after a failed one
-	writing    *levelRecord  // the maximum lease duration that is being written to disk, or nil
-	waitEnd    time.Duration // when all leases that this voter may have granted before its last start have expired
-	heldLong   time.Duration // when the leases that this voter granted for longer than its configured duration expire
+	// level selects the lease duration that this node uses. It may differ from the cluster's level.
+	level lease.Level
+	voter *lease.Voter
+	// stored is what this voter knows its file to contain: the longest lease duration that it may grant. It is
+	// zero during a write of the file and after a failed write.
+	stored  time.Duration
+	writing *levelRecord // the maximum lease duration that is being written to disk, or nil
+	// waitEnd is the time, on the node's clock, by which all leases from before its last restart have expired.
+	waitEnd time.Duration
+	// heldLong is the time, on the node's clock, by which the long leases that this voter has granted expire. A
+	// lease is long if it exceeds the node's configured duration.
+	heldLong time.Duration
 	levelPrimary
 
 	// writable is the time, on the node's clock, until which applications can write. A crash does not reset
@@ -36,24 +45,29 @@ type levelNode struct {
 	writable time.Duration
 }
 
-// levelRecord is the content of a voter's file: the longest lease that the voter may have granted.
+// levelRecord is the content of the file in which a voter stores the longest lease duration that it may have
+// granted.
 type levelRecord struct {
-	lease  time.Duration
-	raised bool // the duration exceeds the configured one, so the file has a version that older binaries reject
+	lease time.Duration
+	// raised means that the stored lease duration exceeds the configured one. The voter then stores it in a
+	// file format that older binaries reject.
+	raised bool
 }
 
 // levelSetting is how an operator started a node. The zero value is --timing auto.
 type levelSetting struct {
 	fixed bool
 	base  lease.Level
-	old   bool // an older binary with --timing lan, which stores no lease duration on disk and rejects longer leases
+	// old means that the node runs an older binary with --timing lan. That binary cannot adapt its lease
+	// duration, and rejects requests for longer leases.
+	old bool
 }
 
 func (n *levelNode) clock() time.Duration { return n.offset + time.Duration(float64(n.w.now)*n.rate) }
 
 func (n *levelNode) mayWrite() bool { return n.clock() < n.writable }
 
-// after schedules do to run after d, unless the process exits first.
+// after schedules a callback to run after the delay d, unless the simulated process exits first.
 func (n *levelNode) after(d time.Duration, do func()) { n.w.after(d, n.whileAlive(do)) }
 
 func (n *levelNode) whileAlive(do func()) func() {
@@ -75,14 +89,16 @@ func (n *levelNode) call(to *levelNode, handle func()) {
 	})
 }
 
-// chooseSetting picks a random --timing setting for a starting node, usually auto. The others model an
+// chooseSetting picks a random --timing setting for a starting node, usually auto. The other choices model an
 // operator who changes the flag or downgrades lsnode on one node at a time.
 func (n *levelNode) chooseSetting() levelSetting {
 	switch n.w.rand.IntN(12) {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// An older binary does not store the lease of --timing wan, so a downgrade from wan to lan is not modelled.
+		// Downgrade to an older binary with --timing lan, unless the lease duration on disk was set with
+		// --timing wan. The older binary would start without waiting for such a long lease to expire, and the
+		// model leaves that case out.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -120,7 +136,8 @@ func (n *levelNode) start() {
 	n.maintainRecord()
 }
 
-// restart crashes the process and starts another. A write in progress may or may not have reached the disk.
+// restart crashes the simulated process and starts a new one after a delay. A disk write in progress may or may
+// not take effect.
 func (n *levelNode) restart() {
 	if !n.up {
 		return
@@ -141,8 +158,8 @@ func (n *levelNode) learnLevel() {
 	}
 }
 
-// maintainRecord periodically writes to disk the longest lease duration that the voter may grant, if that
-// value has to change. Only one write runs at a time.
+// maintainRecord keeps the voter's file up to date with the longest lease duration that the voter may grant. It
+// checks periodically and retries failed writes. Only one write runs at a time.
 func (n *levelNode) maintainRecord() {
 	again := func() { n.after(n.w.between(0, 200*ms), n.maintainRecord) }
 	before, next := n.voter.Record(), n.nextRecord()
@@ -172,8 +189,9 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite completes a disk write that changes the voter's maximum lease duration from before to next.
-// The voter adopts next only if the write succeeded, unless that safety rule is disabled.
+// finishWrite completes the disk write of a new maximum lease duration for this voter. The arguments are the
+// old and the new duration. The voter may grant longer leases only if the write succeeded, unless the test
+// injects the grantUnstored bug.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:
@@ -193,8 +211,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the maximum lease duration to store on disk. With lowerPromised or lowerStarting set,
-// it deliberately lowers the value too early.
+// nextRecord returns the maximum lease duration that the voter should store on disk. If the test injects the
+// lowerPromised or lowerStarting bug, it lowers the duration while longer leases may still be valid.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)
@@ -205,7 +223,8 @@ func (n *levelNode) nextRecord() time.Duration {
 	return next
 }
 
-// grant handles a renewal and returns the duration that the voter promised, or zero.
+// grant handles a primary's request to renew its lease. It returns the granted duration, or zero if this voter
+// refuses.
 func (n *levelNode) grant(epoch uint64, asked time.Duration, acceptsShorter bool) time.Duration {
 	now, granted := n.clock(), asked
 	if n.setting.fixed && acceptsShorter && !n.setting.old {
@@ -233,8 +252,9 @@ func (n *levelNode) grant(epoch uint64, asked time.Duration, acceptsShorter bool
 	return granted
 }
 
-// answer handles a request from a candidate for primary. It calls respond once any lease that this voter
-// has granted is over, unless the voter rejects the candidate or a newer one exists.
+// answer handles a candidate's request for this node's vote, and calls the respond callback if the node gives
+// it. While an earlier primary may still hold a lease, answer retries later. It stops retrying if a newer
+// candidate appears.
 func (n *levelNode) answer(epoch, term uint64, respond func()) {
 	d := n.voter.Ask(n.clock(), epoch, term)
 	if d.Wait > 0 && epoch == n.w.epoch {

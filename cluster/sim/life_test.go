@@ -11,18 +11,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// life is one cluster, from its first start or its bootstrap from the archive onward. A failover is
-// modelled as a single event, because other tests cover elections, leases and Raft.
+// life is one simulated cluster, either the original or one that was bootstrapped from the archive. A failover
+// is modeled as a single event, because other tests cover elections, leases and Raft.
 type life struct {
 	number int
 	state  *state.State
 	logs   map[string][]state.Position // each member's log, by ID; all members vote
 	acked  []state.Position            // the log up to the last commit that a quorum had, which no failover may lose
 	key    []byte                      // key derived from this cluster's token, which proves ownership of the archive
-	// hidden means that a node that is about to bootstrap from the archive cannot reach this cluster.
+	// hidden makes this cluster unreachable for outside nodes. Such a node can then bootstrap a second cluster
+	// from the archive without noticing that this one still runs.
 	hidden bool
 
-	ownershipTTL    int            // countdown of calls until archive ownership is checked again
+	// ownershipTTL counts down the calls to checkOwnership that reuse the last successful check of who owns the
+	// archive.
+	ownershipTTL    int
 	recordedMembers []owner.Member // members last recorded in the archive
 	recordedEpoch   uint64         // epoch last recorded in the archive
 	archivedLog     []state.Position
@@ -30,7 +33,8 @@ type life struct {
 
 const clusterID = "c"
 
-// startLife starts a new cluster on one node, with the given log and with epochs above floor.
+// startLife starts a simulated cluster whose only member is the given node, with the given log. The cluster's
+// epochs are all greater than the floor argument.
 func (a *archiveWorld) startLife(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
@@ -57,9 +61,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID whose epoch range differs from those of all earlier IDs. state.Beyond
-// derives the epoch range of a recovered or restored cluster from a node ID, and about one pair of IDs in
-// several thousand collides.
+// newNodeID returns a random node ID whose hash in state.Beyond differs from those of all earlier IDs.
+// state.Beyond uses that hash to choose the first epoch of a recovered or restored cluster. About one pair of
+// IDs in 5,000 collides, which could give two clusters the same epochs.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -75,7 +79,8 @@ func (l *life) add(node string, log []state.Position) {
 	l.apply(state.Command{PutNode: &state.Node{ID: node, Name: node, Address: "sim:1"}})
 }
 
-// promote makes a member primary, using the positions of a random quorum.
+// promote makes the given member primary. The member continues from the most advanced log position in a random
+// quorum.
 func (a *archiveWorld) promote(l *life, self string) {
 	l.apply(state.Command{Candidacy: &state.Candidacy{Node: self}})
 	in := promote.Input{Self: self, Voters: l.members(), Databases: []string{db}, Line: l.state.Line()}
@@ -164,8 +169,9 @@ func (a *archiveWorld) recover(l *life) {
 	a.promote(l, self)
 }
 
-// join adds a voter, unless there are five already. The voter is seeded from the archive if cluster l owns
-// the archive and every acknowledged commit is in it, and otherwise from the primary.
+// join adds a voter to the given cluster, unless there are five already. The voter copies its log from the
+// archive if the cluster owns the archive and the archive has every acknowledged commit. Otherwise it copies
+// the primary's log.
 func (a *archiveWorld) join(l *life) {
 	if len(l.logs) == 5 {
 		return
@@ -182,7 +188,8 @@ func (a *archiveWorld) join(l *life) {
 	l.add(a.newNodeID(), log)
 }
 
-// rotate changes the token of cluster l, provided that it can update its proof of ownership in the archive.
+// rotate simulates a change of the given cluster's token, from which the key that proves ownership of the
+// archive is derived. The cluster keeps its old key if the archive rejects the change.
 func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

@@ -5,13 +5,22 @@ import (
 	"testing"
 )
 
-// lifeRules lists the rules that keep apart the clusters that were bootstrapped from one archive. Each true
-// field disables one.
+// lifeRules selects safety rules to disable in the simulation of several clusters that share one archive. The
+// rules keep an old cluster from interfering with a new one that was bootstrapped from the archive. Each true
+// field injects one bug.
 type lifeRules struct {
-	noFloor    bool // the ownership check does not distinguish an old cluster from its successor
-	newest     bool // a cluster claims the archive with its current epoch instead of the epoch in which it began
-	sameEpochs bool // nodes that recover or restore from the same epoch get the same new epochs
-	anyProof   bool // a cluster that a newer one has replaced may still change the archive's ownership key
+	// noFloor injects a bug: the archive's ownership check ignores epochs. An old cluster can then keep writing
+	// there after a new cluster was bootstrapped from the archive.
+	noFloor bool
+	// newest injects a bug: when a cluster claims the archive, it reports its current epoch as its first epoch.
+	// An old cluster can then look newer than the cluster that replaced it.
+	newest bool
+	// sameEpochs injects a bug: the first epoch after a recovery or restore does not depend on the node's ID.
+	// Two clusters can then use the same epochs.
+	sameEpochs bool
+	// anyProof injects a bug: an old cluster can change the archive's ownership key after a newer cluster has
+	// taken over the archive.
+	anyProof bool
 }
 
 type lifeCounts struct{ begun, outlived, living, overtaken, failovers, recovered, joined, seeded, rotated int }
@@ -28,10 +37,10 @@ func (c *lifeCounts) add(d lifeCounts) {
 	c.rotated += d.rotated
 }
 
-// TestOneArchiveOneLife repeatedly bootstraps a cluster from its archive while the earlier clusters keep
-// running unnoticed. They fail over, are recovered, seed new members from the archive and rotate their
-// tokens. Only the newest cluster may own the archive, a restore must yield a single timeline, and no
-// cluster may lose an acknowledged commit in a failover.
+// TestOneArchiveOneLife checks that only the newest of several clusters can own their shared archive. It
+// repeatedly bootstraps a new cluster from the archive while the earlier clusters keep running unnoticed. Any
+// of the clusters may fail over, undergo "lsnode recover", seed new members from the archive or rotate its
+// token. A restore must yield an unbroken chain of commits, and no failover may lose an acknowledged commit.
 func TestOneArchiveOneLife(t *testing.T) {
 	t.Parallel()
 	var total lifeCounts

@@ -17,21 +17,25 @@ const db = "app"
 // the log and replication. This file has the behavior of every node; primary_test.go adds that of
 // candidates and primaries.
 type node struct {
-	w        *world
-	i        int
-	netIndex int // index into world.cut; equals i except for a node started from a cloned disk
+	w *world
+	i int
+	// netIndex is the node's index in the table of broken network links, world.cut. It equals the node index i,
+	// except for a node started from a cloned disk.
+	netIndex int
 	raft     raft
 
 	// Persistent state.
 	promised uint64
 	log      []state.Position
 	durable  int // number of log entries that are on disk
-	diskID   int // incremented when another node replaces this one
+	// diskID is incremented when this node is wiped to play a new, empty node. Acknowledgements sent before the
+	// wipe are then dropped.
+	diskID int
 
 	// Volatile state.
 	up           bool
 	participates bool // the node may vote and grant leases
-	rejected     bool // the node was stopped for good because another running node has the same ID
+	rejected     bool // the node was stopped permanently because another running node has the same ID
 	generation   int  // incremented at each start
 	offset       time.Duration
 	rate         float64
@@ -43,16 +47,18 @@ type node struct {
 	// advanced. It learns that from the leader or by committing its own candidacy. Until then its state may be
 	// stale, and it must not truncate its log based on it.
 	confirmed bool
-	// minState holds the values that State.Epoch and State.Primary.Epoch must reach before this node's copy of
-	// the replicated state counts as current.
+	// minState holds lower bounds for two values in the replicated state: the highest epoch and the primary's
+	// epoch. This node treats its copy of the state as stale until both values reach their bounds.
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
-	settled  uint64 // epoch of the last primary under which this node has finished discarding its diverged log entries
+	// settled is the epoch of the primary that this node follows. It is set only once the node has discarded
+	// the log entries that diverge from that primary's history.
+	settled uint64
 
 	primary
-	// writableUntil is the time, on the node's clock, until which the application can still write after this
-	// node has stopped acting as primary. It applies if the node crashed, or if it is the sole voter and so
-	// leaves its database writable.
+	// writableUntil is the time, on the node's clock, until which the application can write although this node
+	// no longer acts as primary. After a crash, the database can stay writable until the lease expires. A sole
+	// voter leaves its database writable even when it steps down, because no other node can become primary.
 	writableUntil time.Duration
 }
 
@@ -70,10 +76,12 @@ func (n *node) clock() time.Duration {
 	return n.offset + time.Duration(float64(n.w.now)*n.rate)
 }
 
-// call sends a message to the node with the given index, or to its clone if only that is reachable.
+// call sends a message to the node with the given index. If that node was cloned, the message may go to the
+// clone instead.
 func (n *node) call(to int, deliver func(n *node)) { n.w.send(n, n.find(to), deliver) }
 
-// find returns the node with the given index, or its clone if this node reaches that instead.
+// find returns the node to which this node sends messages for the given index. If the node with that index was
+// cloned, the result may be the original or the clone.
 func (n *node) find(to int) *node {
 	if to == n.i {
 		return n
@@ -81,7 +89,7 @@ func (n *node) find(to int) *node {
 	return n.instance(to)
 }
 
-// after schedules do to run after d, unless the process crashes first.
+// after schedules a callback to run after the delay d, unless the simulated process crashes first.
 func (n *node) after(d time.Duration, do func()) {
 	life := n.generation
 	n.w.after(d, func() {
@@ -140,8 +148,8 @@ func (n *node) crash() {
 	})
 }
 
-// mayWrite reports whether the node's application can write now. The model assumes that the database is
-// always fenced when the lease expires on the node's own clock.
+// mayWrite reports whether the node's application can write now. The model assumes that the database is always
+// closed to writers when the lease expires on the node's own clock.
 func (n *node) mayWrite() bool {
 	if n.open {
 		return n.holder.Valid(n.clock())
@@ -182,8 +190,9 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// announce asks the Raft leader how far the replicated state has advanced, and retries until it gets a
-// response. The leader commits an entry before it responds, which proves that its state is current.
+// announce asks the Raft leader for the current epochs, so that this node can tell when its copy of the
+// replicated state has caught up. It retries until it gets a response. The leader first commits an empty entry,
+// because a deposed leader with stale state could not do so.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -226,8 +235,9 @@ func (n *node) following() (state.Primary, bool) {
 	return s.Primary, current && n.leading == 0 && s.Primary.Epoch != 0 && s.Primary.Node != id(n.i)
 }
 
-// stateChanged starts following a new primary, if there is one. After a random delay it discards the log
-// entries that are not on the timeline, using the timeline from the time of the call.
+// stateChanged starts following a new primary, if the replicated state names one. After a random delay, it
+// discards the log entries that a failover has excluded from the cluster's history. It uses the history as it
+// was at the time of the call.
 func (n *node) stateChanged() {
 	p, ok := n.following()
 	if !ok || n.settling == p.Epoch {
@@ -300,14 +310,14 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 	})
 }
 
-// mayAccept reports whether the node may log or acknowledge data from the primary of epoch.
+// mayAccept reports whether the node may store or acknowledge commits from the primary of the given epoch.
 func (n *node) mayAccept(epoch uint64) bool {
 	return epoch >= n.voter.Promised() || n.w.rules.acceptLower
 }
 
-// accept appends the new entries from the log, or log prefix, that the primary of epoch has sent. If this
-// node has not yet discarded its diverged entries for that primary, it appends nothing and only reports its
-// position.
+// accept handles a copy of the primary's log, which may be incomplete. It appends the entries that this
+// follower lacks and then reports the follower's durable position. After a failover, it appends nothing until
+// the follower has discarded the entries that the new primary does not have.
 func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	p, ok := n.following()
 	if !ok || p.Epoch != epoch || p.Node != id(from.i) || !n.mayAccept(epoch) || n.witness() {
@@ -331,7 +341,8 @@ func (n *node) accept(from *node, epoch uint64, log []state.Position) {
 	n.sync(from, epoch)
 }
 
-// sync makes the log durable after a random delay, and then acknowledges the durable position.
+// sync makes the log durable after a random delay, and then reports the durable position to the primary. It
+// sends no report if the node has meanwhile voted for a candidate with a higher epoch.
 func (n *node) sync(to *node, epoch uint64) {
 	ack := func() {
 		p := n.last()

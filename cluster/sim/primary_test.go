@@ -25,7 +25,7 @@ type primary struct {
 
 	// The next fields decide when a commit is acknowledged as safe from failover.
 	base     state.Position         // log position from which this primary started
-	known    map[int]state.Position // each node's durable position, in any epoch
+	known    map[int]state.Position // the newest durable log position that each node has reported, by node index
 	acked    state.Position         // the newest position acknowledged as durable on a quorum
 	changing bool                   // the primary is waiting for a voter change that it requested
 }
@@ -45,8 +45,8 @@ func (n *node) leadershipLost(term int) {
 	}
 }
 
-// stepDown ends this node's role as candidate or primary and closes the database to writers. If the node
-// had begun to acquire the lease, it tells the voters that it has stopped writing. A sole voter's database
+// stepDown ends this node's role as candidate or primary and closes the database to writers. If a quorum had
+// already responded to its candidacy, it tells the voters that it has stopped writing. A sole voter's database
 // stays writable.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
@@ -71,7 +71,8 @@ func (n *node) notifyFenced(epoch uint64) {
 	}
 }
 
-// resign steps down and hands leadership to another node, as a switchover does.
+// resign steps down and hands leadership to the given node, as a switchover does. It does nothing on a sole
+// voter.
 func (n *node) resign(to int) {
 	if n.soleVoter() {
 		return
@@ -85,8 +86,8 @@ func (n *node) handOver(to int) {
 	n.call(to, func(t *node) { t.campaign() })
 }
 
-// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A witness or
-// the archive voter cannot be primary, and hands leadership over instead.
+// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A node that
+// plays a witness or the archive cannot be primary, and hands leadership over instead.
 func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
@@ -117,7 +118,8 @@ func (n *node) lead(term int) {
 	n.after(4*timing.Lease, again)
 }
 
-// giveUp abandons a candidacy that has timed out. lead then retries.
+// giveUp abandons this node's attempt to become primary after a timeout. The node campaigns again later if it
+// is still the Raft leader.
 func (n *node) giveUp(epoch uint64, term int) {
 	if n.epoch == epoch && n.leading == term && !n.open {
 		n.stepDown()
@@ -145,8 +147,9 @@ func (n *node) requestPositions(epoch uint64) {
 	n.after(250*ms, func() { n.requestPositions(epoch) })
 }
 
-// handlePositionResponse records a voter's log position. Once there are enough responses, it continues the
-// promotion from the best position, or hands leadership to a node that is further ahead.
+// handlePositionResponse records the log position that a voter has reported to this candidate. Once a quorum
+// has responded, the candidate continues its promotion from the most advanced position. If another node is
+// further ahead, the candidate may hand leadership to that node instead.
 func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []state.Position) {
 	if n.epoch != epoch || n.planned {
 		return
@@ -231,7 +234,7 @@ func (n *node) refresh() {
 	n.holder.SetVoters(voters.ids())
 }
 
-// renew sends a lease renewal to every node, and repeats until the epoch ends.
+// renew asks every node to renew this node's lease, and repeats until this node steps down.
 func (n *node) renew(epoch uint64) {
 	if n.epoch != epoch || n.holder == nil {
 		return
@@ -261,8 +264,9 @@ func (n *node) renew(epoch uint64) {
 	n.after(timing.Renewal, func() { n.renew(epoch) })
 }
 
-// fenceAndStepDown steps down after the lease is lost, with a delay that models closing the database to
-// writers. No writes happen during the delay, but earlier commits can still be acknowledged.
+// fenceAndStepDown makes a primary step down after it has lost its lease. It may wait first, to model the time
+// needed to close the database to writers. No writes happen during the wait, but earlier commits can still be
+// acknowledged.
 func (n *node) fenceAndStepDown() {
 	d, term := n.w.fenceDelay(), n.leading
 	if d == 0 {
@@ -283,9 +287,9 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve opens the database for writes once the lease is held. If no responding voter had data for the
-// database, serve first registers it in the replicated state as starting in this epoch. Without that step,
-// its new commits would count as diverged.
+// serve opens the database for writes once the lease is held. The promotion may have recorded no start position
+// for the database, because no responding voter had its data. In that case, serve first registers the database
+// in the replicated state as starting in this epoch. Otherwise its new commits would count as diverged.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -308,8 +312,8 @@ func (n *node) serve(epoch uint64) {
 	n.changeVoters(epoch)
 }
 
-// initDatabase proposes AddDatabase for this epoch through the current Raft leader, and retries until the
-// node is serving or the epoch ends.
+// initDatabase asks the Raft leader to record that the database starts from scratch in this epoch. It retries
+// until this node has opened the database for writes or has stepped down.
 func (n *node) initDatabase(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -326,8 +330,8 @@ func (n *node) initDatabase(epoch uint64) {
 	n.after(300*ms, func() { n.initDatabase(epoch) })
 }
 
-// awaitDatabaseInit calls serve once this node has applied the AddDatabase command that initDatabase
-// proposed.
+// awaitDatabaseInit polls until this node's copy of the replicated state shows that the database starts in this
+// epoch. It then calls serve to open the database for writes.
 func (n *node) awaitDatabaseInit(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -366,8 +370,8 @@ func (n *node) write(p state.Position) {
 	n.ship()
 }
 
-// ship sends the whole log to the other nodes, which models followers pulling whatever they lack. Sometimes
-// it sends only a prefix, which models an interrupted pull.
+// ship sends the whole log to the other nodes that shipsTo selects, which models followers pulling whatever
+// they lack. Sometimes it sends only a prefix, which models an interrupted pull.
 func (n *node) ship() {
 	epoch := n.epoch
 	for to := range n.w.nodes {
@@ -391,9 +395,9 @@ func (n *node) reship(epoch uint64) {
 	})
 }
 
-// handleAck records a node's durable position, and acknowledges the newest position that is durable on a
-// quorum that includes this node. It does so even after the lease has expired, because only the quorum
-// matters for durability.
+// handleAck records a node's durable log position. It then acknowledges the newest commit of this epoch that is
+// durable on a quorum, including the primary itself. It does so even after the lease has expired, because only
+// the quorum matters for durability.
 func (n *node) handleAck(node int, epoch uint64, p state.Position) {
 	if n.epoch != epoch || !n.open || n.superseded() || p.Compare(n.known[node]) <= 0 {
 		return
@@ -485,9 +489,10 @@ func (n *node) toggle(epoch uint64, node int) {
 	n.after(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
-// mayChange reports whether a node may gain or lose its vote. A new voter with databases must have caught
-// up. To remove a voter, or to add a witness or the archive, enough of the other voters must have caught
-// up.
+// mayChange reports whether a node may gain or lose its vote without risking acknowledged commits. An ordinary
+// node gains a vote only if it has all those commits and has recently renewed the primary's lease. Removing a
+// voter, or adding a witness or the archive, has a different condition. Every quorum of the resulting voters
+// must include a node that has all those commits.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -70,8 +70,10 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	based  int // log index of the configuration against which the change was checked
-	done   func()
+	// based is the Raft log index of the voter configuration that the primary saw when it decided to add or
+	// remove the voter.
+	based int
+	done  func()
 }
 
 // voters returns the newest configuration in the node's log, committed or not,
@@ -95,7 +97,7 @@ func (n *node) restartRaft() {
 	n.after(n.w.between(raftTimeout, 2*raftTimeout), n.timeout)
 }
 
-// timeout is the election timer. It starts a campaign if no leader has been heard from.
+// timeout is the Raft election timer. It starts a campaign if the node has not heard from a leader recently.
 func (n *node) timeout() {
 	if !n.raft.leader && n.w.now-n.raft.heard > raftTimeout {
 		n.campaign()
@@ -318,7 +320,8 @@ func (w *world) applyCommand(s *state.State, c state.Command) (*state.State, res
 	return next, result{epoch, err}
 }
 
-// forcePromote applies a promotion without checking that its candidacy is the newest.
+// forcePromote makes a candidate primary even if another node has since campaigned in a higher epoch. It
+// bypasses the checks in state.Apply, to inject a bug.
 func forcePromote(s *state.State, p state.Promote) *state.State {
 	next := *s
 	next.History = append(slices.Clone(s.History), state.Term{Epoch: p.Epoch, Node: p.Node, Start: p.Start})
@@ -335,8 +338,9 @@ func (n *node) propose(c *state.Command, done func(result)) {
 	}
 }
 
-// applyPendingChange appends the requested voter change once the newest configuration and an entry of the
-// leader's term are committed.
+// applyPendingChange appends the requested voter change to the Raft log. It waits until the newest
+// configuration and an entry of the leader's term are committed. It drops the request if the configuration or
+// the term has changed since the request was made.
 func (n *node) applyPendingChange() {
 	r := &n.raft
 	voters, index := n.voters()

@@ -11,24 +11,33 @@ import (
 // They keep the removed hosts from replacing the recovered cluster when they return. Each true field
 // disables one rule.
 type recoveryRules struct {
-	noPeerCheck    bool // a candidate does not learn of a recovery from the recovered node
-	noArchiveCheck bool // a candidate does not learn of a recovery from the archive
-	// the old and the recovered cluster compete for the archive by epoch alone: the higher one always wins
+	// noPeerCheck injects a bug: the hosts that "lsnode recover" removed do not ask the recovered host before
+	// they elect a primary.
+	noPeerCheck bool
+	// noArchiveCheck injects a bug: the hosts that "lsnode recover" removed elect a primary without checking
+	// whether the archive records that recovery.
+	noArchiveCheck bool
+	// epochDecides injects a bug: the hosts that "lsnode recover" removed can take the archive from the
+	// recovered host just by reaching a higher epoch.
 	epochDecides bool
-	// a recovered cluster that the archive once refused can never claim it, even after all other hosts have
-	// joined
+	// refusalStays injects a bug: once a cluster created by "lsnode recover" is denied the archive, the denial
+	// is permanent. It should end when the hosts that were using the archive have joined that cluster.
 	refusalStays bool
-	ignoreLived  bool // the old cluster yields to a recovered host even if it kept running and had a primary throughout
-	forgetMissed bool // a second recovery may reuse the epochs of a first one that it knows only from the archive
+	// ignoreLived injects a bug: a healthy cluster dissolves and joins a host on which "lsnode recover" was run
+	// by mistake.
+	ignoreLived bool
+	// forgetMissed injects a bug: "lsnode recover" ignores an earlier recovery on another host that the archive
+	// records. The two recoveries can then use the same epochs.
+	forgetMissed bool
 }
 
 // recoveryCounts counts events across simulation runs, so that the test can check that the risky situations
 // really occur.
 type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again int }
 
-// TestDroppedHostsReturn runs "lsnode recover" on one host, either while the others are down or by mistake
-// while they still run. The others then return together, while the recovered host and the archive fail and
-// come back at random. Exactly one cluster must remain, and it must own the archive.
+// TestDroppedHostsReturn checks that one cluster remains after "lsnode recover", and that this cluster owns the
+// archive. One host is recovered, either while the others are down or by mistake while they still run. The
+// others then return together, while the recovered host and the archive fail and come back at random.
 func TestDroppedHostsReturn(t *testing.T) {
 	t.Parallel()
 	var total recoveryCounts
@@ -49,7 +58,7 @@ func TestDroppedHostsReturn(t *testing.T) {
 // violation.
 func TestEachRecoveryRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
-		found uint64 // the first seed that shows the violation
+		found uint64 // a seed known to show the invariant violation
 		rules recoveryRules
 	}{
 		"the recovered node reports the recovery":       {2, recoveryRules{noPeerCheck: true}},

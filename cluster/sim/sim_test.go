@@ -12,8 +12,8 @@ import (
 // long reports whether LSNODE_LONG=1 enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// schedules returns how many seeds to simulate: normal by default, a quarter of that with -short, and 250
-// times as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. The result is the given count by default, a quarter of it with
+// -short, and 250 times as many with LSNODE_LONG=1.
 func schedules(normal int) int {
 	switch {
 	case long():
@@ -55,14 +55,14 @@ func TestNoViolation(t *testing.T) {
 	}
 }
 
-// TestEachRuleIsNeeded disables safety rules one at a time and expects an invariant violation for each. It
-// starts with a seed known to show the violation. If that seed stops working because the model has changed,
-// it searches for a new one and logs it.
+// TestEachRuleIsNeeded checks that the safety rules are necessary. Each case disables a rule and expects an
+// invariant violation. A case first tries a seed known to show the violation. If that seed no longer works, or
+// with LSNODE_LONG=1, it searches for a seed and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes   int
 		changes bool
-		found   uint64 // the first seed that shows the violation
+		found   uint64 // a seed known to show the invariant violation
 		rules   rules
 	}{
 		"a renewal's answer is a promise":                {3, false, 3, rules{noHold: true}},
@@ -89,8 +89,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// This reproduces the lost commit of figure 8 in the Raft paper. Either of the two safety rules prevents it
-		// alone, so both are disabled.
+		// This case reproduces the lost commit of figure 8 in the Raft paper. It injects two bugs, because
+		// neither loses a commit alone. The primary acknowledges commits of earlier epochs, and candidates use
+		// log entries that an earlier failover discarded.
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {

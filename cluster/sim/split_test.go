@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// split models a cluster that "lsnode recover" has split in two: the recovered host, and the old hosts,
-// which are still a quorum of the old configuration. An election is modelled as one event. The replicated
-// state and the archive's ownership file, cluster.json, are handled by production code.
+// split models a cluster that "lsnode recover" has split in two. One side is the recovered host. The other is
+// the old hosts, which are still a quorum of the old configuration. An election is modeled as one event.
+// Production code handles the replicated state and the archive's ownership file, cluster.json.
 type split struct {
 	ctx    context.Context
 	rules  recoveryRules
@@ -23,31 +23,39 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	old, recovered *side // the two clusters; each is nil once it has joined the other or is permanently lost
-	mistake        bool  // the recovery was a mistake: the old hosts have had a primary throughout
-	linked         bool  // the two sides can reach each other
-	archiveUp      bool
-	newest         *side // the cluster that wrote the archive's highest epoch, whose data a restore would use
-	newestEpoch    uint64
+	// old holds the hosts that "lsnode recover" removed, and recovered is the host on which it ran. Each
+	// becomes nil when it joins the other. If a second recovery runs on one of the old hosts, old becomes nil
+	// and that host replaces recovered.
+	old, recovered *side
+	// mistake means that "lsnode recover" was unnecessary, because the other hosts have had a primary the whole
+	// time.
+	mistake     bool
+	linked      bool // the recovered host and the old hosts can reach each other
+	archiveUp   bool
+	newest      *side // the cluster that wrote the archive's highest epoch, whose data a restore would use
+	newestEpoch uint64
 
 	violation string
 	trace     []string
 }
 
-// side is one of the two clusters that exist after a recovery: the old hosts or the recovered host.
+// side is one of the two clusters that exist after "lsnode recover": the recovered host, or the old hosts that
+// the recovery removed.
 type side struct {
 	name    string
 	host    string // the host that becomes primary
 	state   *state.State
 	up      bool
 	primary bool
-	heard   time.Time      // last contact with its primary; zero after a restart
-	missed  state.Recovery // a recovery that this cluster has learned of only by reading the archive
-	// released means that this cluster runs an older release of lsnode. It never checks whether another host
-	// was recovered, and simply continues above any higher epoch that a voter reports.
+	heard   time.Time // time of the last contact with this cluster's primary; zero after a restart
+	// missed is a run of "lsnode recover" on another host that this cluster has learned of by reading the
+	// archive.
+	missed state.Recovery
+	// released means that this cluster runs an older release of lsnode. Before it elects a primary, that
+	// release does not check whether "lsnode recover" has run on another host.
 	released bool
-	// epochOnly means that this cluster may take over the archive whenever its epoch is higher, as older
-	// releases do.
+	// epochOnly makes this cluster claim the archive as older releases do. It can take the archive from a host
+	// on which "lsnode recover" ran, just by having a higher epoch than that host.
 	epochOnly bool
 }
 
@@ -69,8 +77,9 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// Choose separately whether elections and archive writes behave as in older releases, because the old hosts
-	// can be upgraded between the two.
+	// The hosts that the recovery removed may run an older release of lsnode. Choose separately whether their
+	// elections and their archive writes use the old behavior. The hosts could be upgraded after an election
+	// but before the next archive write.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
@@ -129,9 +138,10 @@ func (s *split) heal() {
 	}
 }
 
-// elect tries to elect a primary in cluster x, as after a restart or failover. If the old hosts learn of the
-// recovery, they elect none; they join the recovered host or wait for it. This models joining.AwaitCurrent
-// and a candidate's requests to the voters.
+// elect tries to elect a primary in cluster x, as after a restart or failover. The cluster may consist of the
+// hosts that "lsnode recover" removed. If those hosts learn that the recovery has replaced their cluster, they
+// elect no primary. They join the recovered host or wait for it instead. This models joining.AwaitCurrent and a
+// candidate's requests to the voters.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -142,7 +152,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// No primary is elected. The old hosts stall until the recovered primary tells them that they were removed.
+		// The hosts that "lsnode recover" removed run an older release here, and fail to elect a primary. They
+		// stall until the recovered host tells them that they were removed.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
@@ -164,8 +175,9 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether cluster x must not elect a primary because the archive records a
-// recovery that removed its hosts. If the archive is down, it uses what x last read there.
+// waitsForArchived reports whether cluster x must wait instead of electing a primary. The cluster must wait if
+// the archive shows that "lsnode recover" on another host has replaced it. If the archive is down, the result
+// is based on the cluster's last read of the archive.
 func (s *split) waitsForArchived(x *side) bool {
 	if s.rules.noArchiveCheck {
 		return false
@@ -190,9 +202,9 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// tellDropped models joining.TellDropped, in which the recovered primary contacts the hosts that the recovery
-// removed. Those hosts join the recovered one. If they had a primary throughout, the recovered host joins
-// them instead.
+// tellDropped models joining.TellDropped. After "lsnode recover", the recovered host contacts the hosts that
+// were removed, and they join its cluster. But if those hosts have had a primary ever since the recovery, the
+// recovered host joins them instead.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:
@@ -229,8 +241,9 @@ func (s *split) merge(from, to *side) {
 	}
 }
 
-// recoverAgain simulates the permanent loss of the recovered host while the old hosts wait for it, and
-// recovers one of them.
+// recoverAgain simulates a second "lsnode recover" after the host of the first recovery is permanently lost.
+// The command runs on one of the hosts that the first recovery removed. recoverAgain does nothing unless those
+// hosts have learned of the first recovery from the archive.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -279,14 +292,15 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf returns the recovery information that cluster x passes when it claims the archive.
+// recoveryOf describes the last "lsnode recover" in cluster x, if any, and adds callbacks that query the
+// cluster's history. The owner package uses the result to decide which cluster may write to the archive.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			// A zero time means that package owner is checking whether a cluster that it refused earlier may now claim
-			// the archive.
+			// The owner package passes a zero time in one case: this cluster was denied the archive earlier.
+			// The denial ends once the named hosts, which were using the archive, have joined this cluster.
 			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
@@ -311,8 +325,9 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of cluster x. If those are the old hosts, the recovery no longer counts as a
-// mistake, because they cannot prove that they had a primary throughout.
+// crash stops all hosts of cluster x. If x holds the hosts that "lsnode recover" removed, crash also clears the
+// flag that marks the recovery as unnecessary. After a crash, those hosts cannot prove that they always had a
+// primary.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

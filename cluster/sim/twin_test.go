@@ -14,8 +14,9 @@ import (
 type twins struct {
 	copy *node
 	home *node // the instance, original or clone, at the address that the other nodes know
-	// generation is the original's start count when it was cloned. checkCloneVote applies only while that
-	// count is unchanged. It is 0, which disables the check, if no node is guaranteed to reach both instances.
+	// generation is how often the original node had started when it was cloned. checkCloneVote uses it to stop
+	// checking once the original restarts. The value 0 turns that check off from the start. It is used if the
+	// original was down, or if a partition may hide the original from the clone.
 	generation int
 }
 
@@ -41,8 +42,9 @@ func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
-// instance returns the instance of node i, original or clone, that n can reach. It prefers the one at the
-// address that the cluster knows.
+// instance returns the node with index i, as seen from n. If that node was cloned, it returns whichever of the
+// original and the clone n can reach. If n can reach both or neither, it returns the one at the address that
+// the cluster knows.
 func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -56,8 +58,8 @@ func (n *node) instance(i int) *node {
 	return t.home
 }
 
-// seesDuplicate reports whether n can reach a different instance with the requester's node ID, at the
-// address that the cluster knows for that ID.
+// seesDuplicate reports whether node n detects that the requester shares its node ID with another running
+// process. That is the case if n reaches a different process at the address that the cluster knows for that ID.
 func (n *node) seesDuplicate(requester *node) bool {
 	t := n.w.twins
 	return t != nil && !n.w.rules.noDuplicateCheck && t.home.i == requester.i && t.home != requester && n.reaches(t.home)
@@ -73,8 +75,9 @@ func (n *node) refuse() {
 	}
 }
 
-// checkDuplicates runs at startup, before n may vote. It asks all other nodes whether they can reach
-// another instance with n's ID, and stops n if so. The model assumes that reachable nodes respond in time.
+// checkDuplicates keeps a starting node from voting while another process runs with the same node ID. It asks
+// the other nodes whether they can reach such a process. If one of them can, the starting node stops
+// permanently. The model assumes that reachable nodes respond in time.
 func (n *node) checkDuplicates() {
 	n.participates = n.w.twins == nil || n.w.rules.participateEarly
 	if n.participates {
@@ -104,8 +107,9 @@ func (n *node) checkDuplicates() {
 	}
 }
 
-// watchLeader makes the node contact the leader again, as at startup, whenever it has not heard from one
-// for a long time. The leader then checks it for a duplicate instance.
+// watchLeader periodically checks whether this node has lost contact with the Raft leader for a long time. If
+// so, the node announces itself to the leader again, as at startup. The leader then checks whether another
+// running process has the same node ID.
 func (n *node) watchLeader() {
 	n.after(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
@@ -116,8 +120,9 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote is called when a node votes or grants a lease. It reports a violation if the clone does so
-// while another node reaches both instances and the original has not restarted.
+// checkCloneVote reports an invariant violation if n is a clone that should have been detected and stopped. It
+// is called when n votes or grants a lease. Detection is required only while some other node can reach both the
+// clone and the original. The check ends once the original restarts.
 func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
@@ -174,7 +179,8 @@ func (w *world) observedFaults() {
 	w.after(w.between(20*ms, w.faultInterval), w.observedFaults)
 }
 
-// split repeatedly partitions the original from the clone, and assigns the other nodes to random sides.
+// split changes the network at random intervals. Usually it partitions the original node from its clone and
+// assigns the other nodes to random sides. Otherwise it restores all links.
 func (w *world) split() {
 	clear(w.cut[:])
 	if w.chance(0.8) {
@@ -188,8 +194,8 @@ func (w *world) split() {
 	w.after(w.between(1000*ms, 4000*ms), w.split)
 }
 
-// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases while some
-// node can reach both instances.
+// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. In these runs,
+// another node can always reach both the original and the clone. The check applies until the original restarts.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {

@@ -22,10 +22,12 @@ func (w *world) enoughReplicas(have, voters set) bool {
 	return have.majority(voters)
 }
 
-// mayVote reports whether enough of the given voters have caught up for every quorum to include a host with
-// all acknowledged commits.
+// mayVote reports whether the given set of voters is safe to use. Every quorum of that set must include a host
+// that has all acknowledged commits. The caughtUp argument is the set of nodes that have those commits.
 func (w *world) mayVote(caughtUp, voters set) bool {
-	voters &^= w.archiveNode // Leave out the archive voter, because any quorum that includes it also includes a host.
+	// Count only the hosts, not the archive that casts a third vote. The archive is never a quorum by itself,
+	// so it is enough that the hosts have the commits.
+	voters &^= w.archiveNode
 	return (caughtUp & voters).size() >= state.Caught(voters.size(), (w.witnesses&voters).size())
 }
 

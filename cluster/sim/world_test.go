@@ -10,43 +10,93 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// rules lists the protocol's safety rules. Each true field disables one, with the effect described next to
-// it.
+// rules selects safety rules of the protocol to disable in a simulation run. Each true field injects one bug.
 type rules struct {
-	noHold bool // a voter grants a lease but accepts a new candidate without waiting for that lease to expire
-	// a restarted voter accepts candidates without waiting for the leases that it granted earlier to expire
-	noStartWait    bool
-	noMargin       bool // the primary writes until the very end of the lease, with no margin for clock drift
-	countFromReply bool // the lease is measured from a renewal's response instead of from when the request was sent
-	fencedTooEarly bool // the voters are told that writes have stopped before the database is closed
-	forgetPromise  bool // a crash makes a voter forget its promise to reject lower epochs
-	acceptLower    bool // a voter accepts commits from an epoch that it has promised to reject
-	anyAnswer      bool // a candidate is promoted without responses from a quorum
-	ownPosition    bool // a new primary continues from its own log position even if a voter is further ahead
-	unsyncedAck    bool // a follower acknowledges before its fsync
-	unsyncedOwn    bool // the primary counts itself toward a commit's quorum before its own fsync
-	olderEpochs    bool // a primary also acknowledges commits from earlier epochs by counting their replicas
-	noCut          bool // voters report log entries to a candidate although an earlier failover discarded them
-	// a candidate compares logs by epoch and TXID alone, as in Raft, ignoring what earlier failovers discarded
-	noLine           bool
-	anyCandidacy     bool // a candidate can be promoted although a newer candidacy exists
-	unconfirmed      bool // a restarted node truncates its log based on a replicated state that may be stale
-	syncStart        bool // commits are acknowledged by a quorum of the primary's initial voters, ignoring later changes
-	leaseStart       bool // the lease is granted by a quorum of the primary's initial voters, ignoring later changes
-	leaseLate        bool // the lease uses a changed voter set only after the request for the change has returned
-	anyVoter         bool // voters are added and removed regardless of who has caught up
-	unguarded        bool // a voter change is applied even if the configuration has changed since it was checked
-	laterVoters      bool // a deposed primary counts voters that a later Raft leader has configured
-	anyTerm          bool // a voter change may be applied in a later Raft term
-	noDuplicateCheck bool // no node checks whether two running instances have the same node ID
-	participateEarly bool // a starting node votes before it has checked that no other instance has its ID
-	witnessCounts    bool // a witness counts toward a commit's quorum although it stores no data
-	witnessAtOnce    bool // a witness becomes a voter before the others have caught up
-	archiveAtOnce    bool // the archive becomes a voter before the hosts have caught up
-	recordFirst      bool // the archive voter's record is deleted before its vote is removed
-	sameHost         bool // a replacement host is mistaken for its predecessor
-	// fewCopies makes a primary in a cluster with a witness acknowledge a commit before a majority has it. The
-	// primary waits only for enough replicas to intersect every quorum of the current voters.
+	// noHold injects a bug: a voter grants a lease, but then votes for a new primary without waiting for that
+	// lease to expire.
+	noHold bool
+	// noStartWait injects a bug: a restarted voter votes for a new primary without waiting for the leases that
+	// it granted earlier to expire.
+	noStartWait bool
+	// noMargin injects a bug: the primary writes until the very end of the lease, with no margin for clock
+	// drift.
+	noMargin bool
+	// countFromReply injects a bug: the primary measures its lease from when a renewal's response arrives, not
+	// from when it sent the request.
+	countFromReply bool
+	// fencedTooEarly injects a bug: a primary that steps down tells the voters that writes have stopped while
+	// its database is still writable.
+	fencedTooEarly bool
+	// forgetPromise injects a bug: a crash makes a voter forget its promise to reject lower epochs.
+	forgetPromise bool
+	// acceptLower injects a bug: a voter accepts commits from an epoch that it has promised to reject.
+	acceptLower bool
+	// anyAnswer injects a bug: a candidate is promoted without responses from a quorum.
+	anyAnswer bool
+	// ownPosition injects a bug: a new primary continues from its own log position even if a voter is further
+	// ahead.
+	ownPosition bool
+	// unsyncedAck injects a bug: a follower acknowledges a commit before its fsync.
+	unsyncedAck bool
+	// unsyncedOwn injects a bug: the primary counts itself toward a commit's quorum before its own fsync.
+	unsyncedOwn bool
+	// olderEpochs disables a safety rule: that a primary acknowledges only commits of its own epoch. The
+	// primary then acknowledges an earlier epoch's commit as soon as a quorum has it.
+	olderEpochs bool
+	// noCut injects a bug: a voter reports its whole log to a candidate. It should leave out entries that an
+	// earlier failover excluded from the cluster's history.
+	noCut bool
+	// noLine disables a safety rule: that nodes drop the log entries that a failover excluded from the
+	// cluster's history. A candidate then picks the best log by epoch and transaction ID alone, as in Raft.
+	noLine bool
+	// anyCandidacy injects a bug: a candidate can be promoted although another has since campaigned in a higher
+	// epoch.
+	anyCandidacy bool
+	// unconfirmed injects a bug: a restarted node truncates its log based on a replicated state that may be
+	// stale.
+	unconfirmed bool
+	// syncStart injects a bug: the primary ignores voter changes when it counts a commit's quorum. It keeps
+	// using the voters from the start of its epoch.
+	syncStart bool
+	// leaseStart injects a bug: the primary ignores voter changes when it counts the quorum for its lease. It
+	// keeps using the voters from the start of its epoch.
+	leaseStart bool
+	// leaseLate injects a bug: during a voter change, the primary keeps counting the old voters for its lease
+	// until it stops waiting for the change. It should switch as soon as the change is in its Raft log.
+	leaseLate bool
+	// anyVoter injects a bug: the primary adds and removes voters without checking which nodes have all
+	// acknowledged commits.
+	anyVoter bool
+	// unguarded injects a bug: Raft adds or removes a voter even if the voter set has changed since the primary
+	// made the request.
+	unguarded bool
+	// laterVoters injects a bug: a deposed primary keeps counting quorums for its lease and its commits, using
+	// a voter set that a later Raft leader may have changed.
+	laterVoters bool
+	// anyTerm injects a bug: a voter change that was requested in one Raft term may be applied in a later term.
+	anyTerm bool
+	// noDuplicateCheck injects a bug: no node checks whether two running processes have the same node ID.
+	noDuplicateCheck bool
+	// participateEarly injects a bug: a starting node votes before it has checked that no other process has its
+	// node ID.
+	participateEarly bool
+	// witnessCounts injects a bug: a witness counts toward a commit's quorum although it stores no data.
+	witnessCounts bool
+	// witnessAtOnce injects a bug: a witness gains its vote without a check that enough existing voters have
+	// all acknowledged commits.
+	witnessAtOnce bool
+	// archiveAtOnce injects a bug: the archive becomes the third voter before both hosts have all acknowledged
+	// commits.
+	archiveAtOnce bool
+	// recordFirst injects a bug: when the archive stops being the third voter, its copy of the log is erased
+	// while it still counts toward quorums.
+	recordFirst bool
+	// sameHost injects a bug: after an empty host replaces an old one, the primary assumes that the new host
+	// has the old host's commits.
+	sameHost bool
+	// fewCopies injects a bug in clusters with a witness: the primary can acknowledge a commit before a
+	// majority of the voters has it. It waits only until every possible quorum of the current voters includes a
+	// node with the commit.
 	fewCopies bool
 }
 
@@ -63,8 +113,8 @@ type event struct {
 
 func (e *event) before(f *event) bool { return e.at < f.at || e.at == f.at && e.seq < f.seq }
 
-// queue is a min-heap of events. It is hand-written because the interface calls of container/heap would
-// take half of the simulation's time.
+// queue is a min-heap of events. It is hand-written to avoid the interface calls of container/heap in the
+// simulation's innermost loop.
 type queue []event
 
 func (q *queue) push(e event) {
@@ -118,11 +168,13 @@ type world struct {
 	faultInterval  time.Duration // maximum time between faults
 	partial        float64       // probability that a follower receives only a prefix of the primary's log
 	deaf           *deafness     // makes one node at a time miss its Raft messages; may be nil
-	closing        *rand.Rand    // random source for how long closing a database takes; nil means no delay
+	closing        *rand.Rand    // random source for how long it takes to close a database to writers; nil means no delay
 	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
-	witnesses   set
-	archiveNode set    // the node that plays the archive voter, if any
+	witnesses set
+	// archiveNode holds the node that plays the archive as a third voter beside two hosts. It is empty if no
+	// node does.
+	archiveNode set
 	disturb     func() // injects a fault and schedules the next; defaults to injectFault
 
 	// The committed Raft log, with the state and result after each entry. Every node has applied a prefix of
@@ -130,9 +182,9 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized means that the database was started from scratch after the newest candidacy. The positions
-	// that the voters reported to that candidate then belong to the discarded database. Its promotion may
-	// therefore fail without being a violation.
+	// reinitialized means that a primary has recreated the database from scratch since the latest election
+	// began. The candidate in that election may have collected log positions of the discarded database. The
+	// replicated state may then reject the candidate's promotion, and that is not an invariant violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool
@@ -274,8 +326,9 @@ func (d *deafness) at(now time.Duration, nodes int) int {
 	return d.node
 }
 
-// sendRaft sends a Raft message, which can also be dropped by w.deaf. Raft has its own connections, so a
-// leader may learn late that it was deposed while other traffic still arrives.
+// sendRaft sends a Raft message. In some runs, one node at a time misses all Raft messages but still receives
+// other traffic. That models a failure of Raft's separate connections, in which a leader can learn late that it
+// was deposed.
 func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	if from.participates && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
 		w.send(from, to, func(n *node) {
@@ -286,8 +339,8 @@ func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	}
 }
 
-// fenceDelay returns how long a primary that has lost its lease takes to fence, because an application may
-// be in the middle of a write.
+// fenceDelay returns how long a primary that has lost its lease takes to close its database to writers. The
+// delay models waiting for an application to finish a write in progress.
 func (w *world) fenceDelay() time.Duration {
 	if w.closing == nil {
 		return 0
