@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// memArchive is an in-memory [cluster.Archive]. When it acts as a voter, it stores each database's whole
-// log, not only the newest commits.
+// memArchive is an in-memory [cluster.Archive], an object store that can cast the third vote in a two-host
+// cluster. As a voter it stores each database's whole log, not only the newest commits.
 type memArchive struct {
 	store       *store.Memory
 	place       string // identifies the store
@@ -89,8 +89,8 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// hold writes this node's log to the archive voter's record, and reports whether the record then includes
-// pos.
+// hold stores this node's commits in the archive, which acts as the third voter. It reports whether the archive
+// then has the commit at pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -101,7 +101,8 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld replaces the local log with the one that the archive voter reported to this candidate.
+// fetchHeld replaces this node's log of db with the copy stored in the archive, which acts as the third voter.
+// A node calls it while becoming primary.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {
@@ -133,8 +134,8 @@ func startTwoWithArchive(t *testing.T) (*testCluster, *store.Memory) {
 	return w, st
 }
 
-// TestArchiveVotes kills the primary of a two-host cluster three times, and checks that the other host
-// continues with all acknowledged commits.
+// TestArchiveVotes checks that a two-host cluster fails over when the archive casts the third vote. It kills
+// the primary three times. Each time, the other host must take over with all acknowledged commits.
 func TestArchiveVotes(t *testing.T) {
 	t.Parallel()
 	w, _ := startTwoWithArchive(t)
@@ -153,7 +154,7 @@ func TestArchiveVotes(t *testing.T) {
 		old.start()
 		w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 	}
-	// The primary also continues when the follower fails.
+	// Now kill the follower instead of the primary. The cluster must keep acknowledging writes.
 	p := w.primary()
 	epoch := p.c.State().Primary.Epoch
 	w.others(p)[0].kill()
@@ -165,9 +166,10 @@ func TestArchiveVotes(t *testing.T) {
 // because one primary may have started the removal and the next one finished it.
 func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUnknownNode) }
 
-// TestArchiveMakesRoom checks that the archive stops voting when a third host joins, and votes again when
-// that host is removed. If the archive voter's record is deleted, a new one is created. Removing the second
-// host leaves a sole voter.
+// TestArchiveMakesRoom checks that the archive casts the third vote only while the cluster has two hosts. The
+// archive gives up its vote when a third host joins, and votes again when that host is removed. If the object
+// that holds the archive's voting state is deleted, a new one is created. Removing the second host leaves a
+// sole voter.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -197,7 +199,9 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	w.others(p)[0].kill() // Without the other host, the primary needs the archive voter's record and finds it missing.
+	// Kill the other host, so that the primary needs the archive's vote. The primary then notices that the
+	// archive's voting state was deleted.
+	w.others(p)[0].kill()
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {
 			n.start()

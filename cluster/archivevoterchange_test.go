@@ -56,7 +56,8 @@ func (n *node) moveTo(st *store.Memory, place string) {
 	n.archive = &memArchive{store: st, place: place, node: n}
 }
 
-// awaitArchiveVoter waits for an archive voter other than former whose record is in st, and returns its ID.
+// awaitArchiveVoter waits until the archive in st casts the third vote, and returns its voter ID. That ID must
+// differ from the former argument.
 func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id string) {
 	w.t.Helper()
 	w.eventually("a new voter", func() bool {
@@ -82,8 +83,9 @@ func (w *testCluster) failOver() {
 	w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 }
 
-// TestArchiveMoves moves the hosts to another archive one at a time, while the objects are copied
-// repeatedly. A new archive voter replaces the old one once both hosts use the same store.
+// TestArchiveMoves checks that two hosts can move to another archive while the archive casts the third vote.
+// The hosts move one at a time, and the objects are copied repeatedly meanwhile. Once both hosts use the new
+// store, it must vote under a new voter ID.
 func TestArchiveMoves(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -111,7 +113,8 @@ func TestArchiveMoves(t *testing.T) {
 	w.failOver()
 }
 
-// TestCopyOfArchiveHasNoVote checks that a host cannot be elected with a copy of the archive, which lacks
+// TestCopyOfArchiveHasNoVote checks that only the original archive can cast the third vote in a two-host
+// cluster. A host that uses a copy of the archive must not become primary with the copy's vote. The copy lacks
 // the commits acknowledged after it was made.
 func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	t.Parallel()
@@ -123,7 +126,9 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	w.checkAcked(w.primary()) // with the other host down, these commits are acknowledged by the original archive
+	// With the other host down, new commits are stored only on the primary and in the original archive, not in
+	// its copy.
+	w.checkAcked(w.primary())
 	p.kill()
 	other.moveTo(copy, "second")
 	other.start()
@@ -136,8 +141,9 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	w.awaitArchiveVoter(st, "")
 }
 
-// TestRotateTokenWithArchiveVote rotates the token while the archive votes, with and without killing the
-// primary. The voter's record must stay readable and never contain the token in plain text.
+// TestRotateTokenWithArchiveVote rotates the cluster token while the archive casts the third vote, with and
+// without killing the primary. The voting state stored in the archive must stay readable and must not contain
+// the new token in plain text.
 func TestRotateTokenWithArchiveVote(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -190,8 +196,9 @@ func TestRotateTokenWithArchiveVote(t *testing.T) {
 	}
 }
 
-// TestArchiveVoteAfterUpgrade checks that enabling the archive voter fails on any node, naming the member,
-// while a member runs a version that does not support it. It succeeds after the upgrade.
+// TestArchiveVoteAfterUpgrade checks that the archive cannot be made a voter while a member runs a version
+// without that feature. The request fails on every node, and the error names the outdated member. The request
+// succeeds after the upgrade.
 func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
@@ -228,8 +235,8 @@ func TestArchiveVoteAfterUpgrade(t *testing.T) {
 	w.awaitArchiveVoter(st, "")
 }
 
-// TestArchiveVoteAndWitness checks that a witness and the archive voter exclude each other, and that the
-// errors explain how to switch.
+// TestArchiveVoteAndWitness checks that the third vote goes to either a witness or the archive, never both. The
+// errors must explain how to switch from one to the other.
 func TestArchiveVoteAndWitness(t *testing.T) {
 	t.Parallel()
 	refused := func(what string, err error, says string) {
@@ -250,8 +257,9 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 	refused("a witness beside the archive", first.w.add("another", asWitness).tryStart(first.c.Address()), "--archive-votes=false")
 }
 
-// TestArchiveWaitsForBothHosts checks that the archive does not become a voter while one host is behind.
-// The lagging host and an empty archive voter would form a quorum that lacks acknowledged commits.
+// TestArchiveWaitsForBothHosts checks that the archive does not become the third voter while one of the two
+// hosts is behind. As a new voter, the archive holds no commits yet. Together with the lagging host, it would
+// form a quorum that lacks acknowledged commits.
 func TestArchiveWaitsForBothHosts(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -265,7 +273,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// Slow down the store, so that the test can mark both hosts as lagging before the archive voter is added.
+	// The archive must not become the third voter while a host lags. Slow down its store, so that the test has
+	// time to simulate the lag before the archive is added.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

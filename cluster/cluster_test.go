@@ -45,7 +45,7 @@ type node struct {
 	// referee, if set, replaces the testCluster's referee, which checks that there is only one writer. Tests
 	// set it while this node forms a separate cluster.
 	referee *referee
-	archive *memArchive // nil if it has no archive that can vote
+	archive *memArchive // nil if the node has no archive
 
 	id     string
 	c      *cluster.Cluster
@@ -58,7 +58,7 @@ type node struct {
 type testCluster struct {
 	t       *testing.T
 	dir     string // removed after the nodes have stopped
-	host    string // the nodes' listen address
+	host    string // IP address on which the nodes listen
 	timing  cluster.Timing
 	referee *referee
 	token   secure.Token
@@ -147,8 +147,8 @@ func (n *node) tryStart(peers ...string) error {
 	return nil
 }
 
-// kill simulates a crash: it closes the node's network first, without notice, and then stops the node. The
-// simulated application may keep writing until the lease expires.
+// kill simulates a crash: it closes the node's network without notice, and then stops the node. A killed
+// primary may count as writable until its lease expires.
 func (n *node) kill() {
 	if n.c == nil {
 		return
@@ -159,8 +159,8 @@ func (n *node) kill() {
 	n.stop()
 }
 
-// stop closes the node's network without notice and waits for Run to return. Unlike kill, it does not leave
-// the simulated application writing.
+// stop closes the node's network without notice and waits for Run to return. Unlike after kill, the node no
+// longer counts as writable.
 func (n *node) stop() {
 	if n.c == nil {
 		return
@@ -252,7 +252,7 @@ func (w *testCluster) primary() *node {
 }
 
 // checkAcked checks that the primary n has every acknowledged commit in its log. It does nothing if n is no
-// longer primary, because referee.enter runs the same check on each new primary.
+// longer primary, because each new primary gets the same check when it starts writing.
 func (w *testCluster) checkAcked(n *node) {
 	w.t.Helper()
 	w.referee.mu.Lock()

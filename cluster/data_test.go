@@ -19,10 +19,10 @@ import (
 )
 
 // referee checks that no two nodes can write at the same time, and records the commits that a quorum
-// acknowledged. All nodes of a test share it.
+// acknowledged. The nodes of a test cluster normally share one referee.
 type referee struct {
 	t  *testing.T
-	wg sync.WaitGroup // waits for simulated applications that keep writing after their node was killed
+	wg sync.WaitGroup // waits until killed primaries no longer count as writable
 
 	mu     sync.Mutex
 	open   string                      // name of the node that may write; guarded by mu
@@ -107,7 +107,7 @@ func (r *referee) ackedCount(db string) int {
 type disk struct {
 	mu     sync.Mutex
 	logs   map[string][]state.Position // commit positions in order, by database; guarded by mu
-	newest uint64                      // highest epoch in any timeline passed to Follow; guarded by mu
+	newest uint64                      // highest primary epoch that Follow has seen; guarded by mu
 }
 
 func newDisk() *disk { return &disk{logs: map[string][]state.Position{}} }
@@ -144,7 +144,7 @@ type memData struct {
 	onCaughtUp func(string)    // called before CaughtUp returns true; guarded by mu
 	late       map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
 	blocked    bool            // Handover has locked out writers; guarded by mu
-	onTermEnd  func()          // called before RunPrimary fences, if set; guarded by mu
+	onTermEnd  func()          // if set, RunPrimary calls it when its term ends; guarded by mu
 	quit       chan struct{}   // close it to make RunPrimary resign
 	writing    sync.RWMutex    // read-locked during a commit
 }
@@ -211,8 +211,8 @@ func (m *memData) handleLog(_ context.Context, _ string, body []byte) (any, erro
 	return slices.Clone(m.disk.logs[db]), nil
 }
 
-// fetch replaces the local log with another node's, truncated to the timeline. It fails if a higher epoch
-// has been promised.
+// fetch replaces the local log of db with another node's log. It drops trailing commits that are not part of
+// line, the cluster's history of primaries. It fails if this node has promised to reject the given epoch.
 func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Line) error {
 	var log []state.Position
 	if err := m.c.Call(ctx, from, "test.log", db, &log); err != nil {
@@ -289,8 +289,9 @@ func (m *memData) Advance(ctx context.Context, epoch uint64, line state.Line, ta
 	return out, nil
 }
 
-// RunPrimary starts each database with an epoch record, including databases added during the term, and
-// commits until ctx is done.
+// RunPrimary simulates a term as primary. It commits to every database, including those added during the term,
+// until ctx is done or the test closes m.quit. Each database's first log entry in the term only marks the new
+// epoch.
 func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	m.blocked = false
@@ -333,9 +334,9 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence simulates closing the databases to writers at the end of a term. It fails if a crash is being
-// simulated (m.zombie), unless this node is the sole voter or has completed a switchover. After a failure
-// the node counts as writing until its lease expires.
+// fence simulates making the databases read-only at the end of a term as primary. During a simulated crash it
+// fails, and the node counts as writable until its lease expires. It always succeeds on a sole voter and after
+// a switchover.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -454,8 +455,8 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow checks that the timeline is never older than one that this node has seen before, even across
-// restarts.
+// Follow replicates nothing. It checks that the given history of primaries is never older than one that this
+// node has seen before, even across restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()
@@ -482,7 +483,8 @@ func (m *memData) CaughtUp(node string) bool {
 	return ok
 }
 
-// Expect does nothing, because every commit is sent to all nodes before it is acknowledged.
+// Expect normally makes the primary wait for the given nodes, so that they catch up. This fake needs no such
+// wait, because it sends every commit to all nodes before acknowledging it.
 func (m *memData) Expect([]string) (release func()) { return func() {} }
 
 func (m *memData) NoPromote() bool {

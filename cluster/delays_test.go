@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// A series of election attempts is delayed only during its first joining.NoticeTime. After a long pause, a
-// new series starts and is delayed again.
+// A node that runs an older version can hold back elections after a quorum-loss recovery, but only for
+// joining.NoticeTime. That period starts again after a long pause between election attempts.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

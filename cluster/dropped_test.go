@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// splitByRecovery starts and stops a cluster of three voters. It then runs a quorum-loss recovery on the last
-// node and starts that node. It returns the recovered node and the two nodes that the recovery dropped. Every
-// node keeps its address.
+// splitByRecovery starts and stops a cluster of three voters. It then runs a quorum-loss recovery ("lsnode
+// recover") on the last node, which makes that node the only member, and starts it. It returns the recovered
+// node and the two nodes that the recovery excluded. Every node keeps its address.
 func splitByRecovery(t *testing.T, change func(*cluster.Config)) (w *testCluster, recovered *node, old []*node) {
 	t.Helper()
 	w = newTestCluster(t)
@@ -47,8 +47,9 @@ func (n *node) recover() {
 	}
 }
 
-// rejoin waits until each node in old has learned that the recovery excluded it. It then restarts those
-// nodes so that they join the recovered node, and waits for three voters.
+// rejoin brings back the nodes that a quorum-loss recovery excluded from the cluster. It waits until each of
+// them has learned of its exclusion. It then restarts them so that they join the node on which the recovery
+// ran, and waits for three voters.
 func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.t.Helper()
 	for _, n := range old {
@@ -61,8 +62,8 @@ func rejoin(w *testCluster, recovered *node, old []*node) {
 	w.awaitVoters(3)
 }
 
-// neverPrimary fails the test if a node in old has become primary since startTogether. The before argument is
-// the result of startTogether.
+// neverPrimary fails the test if one of the given nodes has become primary since it was restarted. The slice of
+// counts says how often each node had been primary before the restart.
 func neverPrimary(t *testing.T, old []*node, before []int) {
 	t.Helper()
 	for i, n := range old {
@@ -81,9 +82,10 @@ func startTogether(old []*node) (terms []int) {
 	return terms
 }
 
-// Two nodes that a recovery dropped start together. Although they are a quorum of the old configuration,
-// they must join the recovered node without electing a primary. The recovered node must later accept one of
-// them as primary, even after it restarts from a snapshot that lists them as dropped.
+// Nodes that a quorum-loss recovery excluded must not elect their own primary, even if they are a quorum of the
+// old cluster. The test recovers one of three nodes and then starts the other two together. They must join the
+// recovered node. That node must later accept one of them as primary, even after it restarts from a snapshot
+// that lists them as excluded.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)
@@ -100,9 +102,9 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 	})
 }
 
-// The recovered node is down, so only the archive reports the recovery. The dropped nodes must not elect a
-// primary, even after a restart with the archive unreachable. A second recovery, on one of them, must get a
-// higher epoch than the first.
+// Nodes that a quorum-loss recovery excluded can learn of that recovery from the archive. The test recovers one
+// of three nodes and then stops it. The other two must not elect a primary, even after a restart with the
+// archive unreachable. A second recovery, on one of those two, must get a higher epoch than the first.
 func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	t.Parallel()
 	var archived atomic.Pointer[cluster.ArchivedRecovery] // nil: the archive is unreachable

@@ -2,8 +2,8 @@ package cluster
 
 import "context"
 
-// ForgetInRaft performs only the first half of a removal: it removes the member from the Raft configuration
-// but not from the state.
+// ForgetInRaft performs only the first half of removing a member: it removes the member from the Raft
+// configuration. The member list in the replicated cluster state is unchanged.
 func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	since, err := c.Raft.Settled(ctx)
 	if err != nil {

@@ -89,8 +89,8 @@ func TestUnfencedTermEnds(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLeaseLost checks that a primary whose renewals get no response steps down although it is still the
-// Raft leader, and that another node takes over.
+// TestLeaseLost checks that a primary steps down when its lease renewals get no response, although it is still
+// the Raft leader. Another node must take over.
 func TestLeaseLost(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
@@ -102,8 +102,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// The other two nodes now ignore incoming renewals, so the old primary cannot get a quorum. Either of them
-	// still can, with its own grant and the old primary's.
+	// The other two nodes now ignore incoming lease renewals, so the old primary cannot get a lease. Either of
+	// those two can get one, because it and the old primary form a quorum that grants its renewals.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -124,7 +124,9 @@ func TestReelectedGoesOn(t *testing.T) {
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 	closed := make(chan struct{})
 	closes := sync.OnceFunc(func() { close(closed) })
-	defer closes() // Unblock onTermEnd even if the test fails, or the node could not stop.
+	// The primary is about to block at the end of its term until the closed channel is closed. Release it even
+	// if the test fails, because a blocked node cannot stop.
+	defer closes()
 	old.data.mu.Lock()
 	old.data.onTermEnd = func() { <-closed }
 	old.data.mu.Unlock()
@@ -147,8 +149,8 @@ func TestReelectedGoesOn(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestBrokenNodeHandsOver checks that a candidate that cannot advance its databases hands over instead of
-// remaining the candidate.
+// TestBrokenNodeHandsOver checks that a broken node does not block a failover. The node is elected but cannot
+// bring its databases up to date, so it must let another node become primary.
 func TestBrokenNodeHandsOver(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
@@ -175,12 +177,15 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads makes two candidates fail with a SourceError that names the third node. It checks that they
-// transfer leadership to that node more often than to each other.
+// TestSourceLeads checks that leadership goes to the node that has the commits which the others cannot fetch.
+// Two nodes fail to become primary, with a SourceError that names the third node as the holder of those
+// commits. They must transfer leadership to the third node more often than to each other.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	source := w.nodes[len(w.nodes)-1] // the last node, because a leadership transfer without a target prefers the earlier ones
+	// Use the last node, because a leadership transfer without a target prefers earlier nodes. With an earlier
+	// node, the test could pass even if no transfer were aimed at that node.
+	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {
 			_ = now.c.Switchover(timeoutCtx(t), source.name) // may fail until the target has caught up
@@ -188,7 +193,7 @@ func TestSourceLeads(t *testing.T) {
 		return source.c.Role() == cluster.RolePrimary
 	})
 	var mu sync.Mutex
-	var tried []*node // the candidates, in order
+	var tried []*node // the nodes that tried to become primary, in order
 	for _, n := range w.nodes {
 		n.data.mu.Lock()
 		n.data.onAdvance = func() { mu.Lock(); tried = append(tried, n); mu.Unlock() }

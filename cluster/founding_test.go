@@ -49,7 +49,9 @@ type founders struct {
 // startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides. The begun
 // result is true if the node was chosen to bootstrap.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
-	host := newHost() // a separate address, so that no other node can take the port meanwhile
+	// The code below finds a free port and releases it until the node listens there. A separate IP address
+	// keeps other nodes from taking the port in between.
+	host := newHost()
 	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {
 		return nil, false, err
@@ -110,7 +112,8 @@ func TestFound(t *testing.T) {
 							stop()
 						}
 						mu.Unlock()
-						// Run the node, because the others need a primary to join.
+						// Run this node, because the remaining nodes can join only a cluster that has a running
+						// primary.
 						err = c.Run(running, newMemData(c, newDisk(), referee))
 					}
 					if c != nil {
@@ -130,7 +133,7 @@ func TestFound(t *testing.T) {
 	}
 }
 
-// No node votes or bootstraps while fewer nodes than expected are running.
+// While fewer nodes than expected are running, no node bootstraps a cluster or votes on which node should.
 func TestFoundNeedsAll(t *testing.T) {
 	t.Parallel()
 	f := &founders{t: t, zone: &zone{}, token: secure.NewToken(), dir: t.TempDir(), expect: 3}

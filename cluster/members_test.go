@@ -45,8 +45,9 @@ func TestSoleVoterRestarts(t *testing.T) {
 	w.checkAcked(n)
 }
 
-// TestBootstrapGoesOn checks that a cluster bootstrapped from an Origin has its ID and databases and a much
-// higher epoch, even if the first attempt failed partway.
+// TestBootstrapGoesOn checks that a new cluster can continue an earlier one, which a cluster.Origin describes.
+// The new cluster must have the earlier cluster's ID and databases, and a much higher epoch. This must hold
+// even if the first bootstrap attempt failed partway.
 func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}
@@ -71,8 +72,8 @@ func TestBootstrapGoesOn(t *testing.T) {
 	}
 }
 
-// TestSecondVoterComesWithThird checks that two members have one voter and three members have three, and
-// that removing one of three leaves one voter.
+// TestSecondVoterComesWithThird checks that a cluster has one voter until a third member that may vote joins,
+// and then has three. Removing one of the three leaves one voter.
 func TestSecondVoterComesWithThird(t *testing.T) {
 	t.Parallel()
 	w, n1 := startOne(t)
@@ -104,8 +105,8 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestReplicaPromisesNothing checks that a read replica receives no lease renewals, and becomes a voter
-// once it is reconfigured.
+// TestReplicaPromisesNothing checks that a member configured as a non-voter receives no lease renewals. It
+// becomes a voter after a restart without that setting.
 func TestReplicaPromisesNothing(t *testing.T) {
 	t.Parallel()
 	w, n1 := startOne(t)
@@ -144,8 +145,8 @@ func TestRemovedNodeFindsOut(t *testing.T) {
 	gone.awaitRemoved()
 }
 
-// TestRemovedNodeIsNotTold checks that a removed node that misses the notice learns of its removal after it
-// has had no leader for a while.
+// TestRemovedNodeIsNotTold checks that a removed node learns of its removal even if it misses the primary's
+// notification. The node finds out after it has had no Raft leader for a while.
 func TestRemovedNodeIsNotTold(t *testing.T) {
 	t.Parallel()
 	w, primary := startOne(t)
@@ -158,8 +159,9 @@ func TestRemovedNodeIsNotTold(t *testing.T) {
 	gone.awaitRemoved()
 }
 
-// TestRemovalThatWasCutOff removes a member from the Raft configuration but not from the state. The next
-// primary completes the removal, and the node learns of it.
+// TestRemovalThatWasCutOff checks that the next primary completes an interrupted removal of a member, and that
+// the member learns of it. The test removes the member from the Raft configuration but leaves it in the
+// cluster's replicated member list.
 func TestRemovalThatWasCutOff(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -294,8 +296,8 @@ func TestJoinNeedsToken(t *testing.T) {
 	}
 }
 
-// A copy of a member's data directory, as in a cloned virtual machine, is rejected while the member runs,
-// and takes its place once it has stopped.
+// A node started from a copy of a member's data directory, as in a cloned virtual machine, is rejected while
+// the member runs. Once the member has stopped, the copy can take its place.
 func TestCopiedDataDir(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -333,8 +335,8 @@ func TestCopiedDataDir(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// A node started from a copy of a running member's data directory exits with ErrTwin, even after the first
-// node, normally the leader, has been killed.
+// A node started from a copy of a running member's data directory exits with ErrTwin, even if the Raft leader
+// has just died. The test kills the node that bootstrapped the cluster, which is normally the leader.
 func TestCopyIsRefusedWithoutLeader(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -36,7 +36,8 @@ func TestPause(t *testing.T) {
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
-			// The new Raft leader takes a new epoch before it notices that failover is paused, and then stays fenced.
+			// Wait for a new Raft leader that does not become primary, because failover is paused. It raises
+			// the epoch before it notices the pause, and then keeps its databases read-only.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// If a node is recovered by mistake while the majority is alive, the majority continues and the node
-// rejoins it with its existing data directory. No commit that the majority acknowledged is lost.
+// A quorum-loss recovery ("lsnode recover") that is run on one node by mistake does not harm the live majority.
+// The majority continues, and the node rejoins it with its existing data directory. No commit that the majority
+// acknowledged is lost.
 func TestRecoveredBesideAMajority(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -23,7 +24,8 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// The recovered node briefly writes as a separate cluster, so it needs its own single-writer check.
+	// After the quorum-loss recovery, this node briefly writes as a one-node cluster while the other two nodes
+	// also have a primary. It therefore needs its own single-writer check.
 	alone.referee = newReferee(t)
 	alone.start()
 	w.eventually("it hears of the others", func() bool {

@@ -7,14 +7,16 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// A voter never grants a longer lease than its timing setting and the maximum stored on disk allow. If a
-// primary requests more, the voter grants a shorter lease. It rejects the same request from an older
-// binary, which would assume the full duration.
+// A voter limits the lease that it grants. One limit comes from its timing setting, and the other is a maximum
+// stored on its disk. If a primary requests more, the voter grants a shorter lease. The voter rejects the same
+// request from an older binary, which would assume the full duration.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
-		timing   Timing
-		recorded time.Duration // the granted duration once StoreRecord has run
+		timing Timing
+		// recorded is the lease duration that the voter must grant after it has updated the maximum stored on
+		// its disk.
+		recorded time.Duration
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})
 		if err != nil {

@@ -17,8 +17,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// autoConfirmArchive stands in for the archiver during token rotations. Until the test ends, it confirms
-// every phase that waits for the archive.
+// autoConfirmArchive stands in for the archiver during token rotations. Some phases of a rotation cannot finish
+// until the archiver confirms that it has updated the archive. autoConfirmArchive confirms those phases until
+// the test ends.
 func (w *testCluster) autoConfirmArchive() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -36,7 +37,7 @@ func (w *testCluster) autoConfirmArchive() {
 				changed := c.Changed()
 				if r := c.State().Rotation(); r != nil && r.WaitsForArchive() {
 					step, done := context.WithTimeout(ctx, time.Second)
-					_ = c.Keys.ConfirmArchive(step, r) // fails on a killed node
+					_ = c.Keys.ConfirmArchive(step, r) // ignore the error: the call fails on a killed node
 					done()
 				}
 				select {
@@ -60,7 +61,8 @@ func (n *node) pinAddress() {
 	}
 }
 
-// stranger returns the transport of a non-member that has the given token.
+// stranger returns a network transport that authenticates with the given token but belongs to no cluster
+// member.
 func stranger(t *testing.T, token secure.Token) *mux.Mux {
 	t.Helper()
 	ring, err := secure.NewKeyring("stranger", token)
@@ -130,8 +132,9 @@ func (w *testCluster) checkToken(token secure.Token, former secure.Token) {
 	}
 }
 
-// The token is rotated twice under write load. The primary keeps its lease, gossip loses no node, and the old
-// token is rejected. The new token appears in no file of the data directories but the token file.
+// Rotating the cluster token under write load does not disrupt the cluster. The test rotates it twice. The
+// primary must keep its role, gossip must lose no node, and the old token must be rejected. In each data
+// directory, only the token file may contain the new token.
 func TestRotateToken(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -212,8 +215,8 @@ func (w *testCluster) checkTokenNotStored(n *node, token secure.Token) {
 	}
 }
 
-// A rotation waits for an absent member, which receives the new token when it returns. Until then the old
-// token stays valid.
+// A token rotation waits for a member that is down, which receives the new token when it returns. Until then
+// the old token stays valid.
 func TestRotationWaits(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -267,7 +270,7 @@ func TestRotationWaits(t *testing.T) {
 	w.checkToken(primary.c.Token(), w.token)
 }
 
-// A rotation can be canceled while no node uses the new token yet.
+// A token rotation can be canceled while no node uses the new token yet.
 func TestRotationCancelled(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -300,8 +303,8 @@ func TestRotationCancelled(t *testing.T) {
 	}
 }
 
-// A node that was left out of a rotation detects that its token is rejected, and follows again once it is
-// given the new token.
+// A node that was left out of a token rotation detects that its token is rejected. It follows the primary again
+// once it is given the new token.
 func TestLeftBehind(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)
@@ -326,8 +329,9 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive stands in for the archiver, and confirms every token rotation phase that waits for the
-// archive. In the phase given by held, it first waits until release is closed.
+// confirmArchive stands in for the archiver during token rotations. Some phases of a rotation cannot finish
+// until the archiver confirms them, and confirmArchive does so until ctx is done. The held argument names one
+// phase whose confirmation is delayed until the release channel is closed.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()
@@ -341,8 +345,9 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 	}
 }
 
-// All nodes end up with the same token when a node is killed during a rotation: the primary in the accept
-// and retire phases, and a follower in the use phase.
+// All nodes end up with the same token even if a node is killed during a token rotation. A rotation has three
+// phases: accept the new token, use it, and retire the old one. The test kills the primary in the first and
+// third phases, and a follower in the second.
 func TestRotationSurvivesKills(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
@@ -357,8 +362,9 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if phase == state.RotationUse {
 			victim = third
 		}
-		// Hold the rotation in this phase so that the test can observe it. An absent node holds up the first phase,
-		// and the archive holds up the others.
+		// Keep the token rotation in this phase until the test has observed it. The first phase needs every
+		// node's confirmation, so killing a node blocks it. The later phases need the archiver's confirmation,
+		// which the test withholds.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

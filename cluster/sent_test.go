@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// NoteSent fails until every member confirms that its version supports the command. After that, the recorded
-// delivery progress reaches the other member.
+// NoteSent records in Raft how far changed rows have been delivered. An older version would exit on reading
+// that Raft entry, so NoteSent must fail until every member confirms support. After that, the recorded progress
+// must reach the second node.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

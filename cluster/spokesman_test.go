@@ -20,9 +20,9 @@ func stopSilently(t *testing.T, n *node) {
 	n.c = nil
 }
 
-// TestSpokesman checks that a failover starts immediately when a Spokesman tells the voters that the dead
-// primary can no longer write. The lease and the Raft timeout are both far longer than the test, so neither
-// can be the cause.
+// TestSpokesman checks that a failover starts immediately when the voters are told that the dead primary can no
+// longer write. The notice comes from a Spokesman, the RPC client of the primary's watchdog process. The lease
+// and the Raft timeout are both far longer than the test, so neither can cause the failover.
 func TestSpokesman(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
@@ -45,7 +45,7 @@ func TestSpokesman(t *testing.T) {
 	w.eventually("one of the voters takes over", func() bool {
 		heard, err := s.TellFenced(ctx, epoch, peers)
 		if err != nil {
-			t.Log(err) // the notice can time out on a busy machine, and is then repeated
+			t.Log(err) // notifying the voters can time out on a busy machine, and is then retried
 		}
 		for end := time.Now().Add(5 * time.Second); heard == len(peers) && time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 			if w.currentPrimary() != nil {
@@ -58,7 +58,7 @@ func TestSpokesman(t *testing.T) {
 	t.Logf("%s is primary after %v", next.name, time.Since(began))
 	w.checkAcked(next)
 
-	// Once there is a new leader, a repeated notice does not change the primary.
+	// Tell the voters again that the old primary has stopped writing. That must not depose the new primary.
 	if _, err := s.TellFenced(ctx, epoch, peers); err != nil {
 		t.Error(err)
 	}
@@ -67,8 +67,9 @@ func TestSpokesman(t *testing.T) {
 	}
 }
 
-// A Spokesman fails with the wrong token, and does not notify a different node that it finds at a peer's
-// address.
+// A Spokesman is the RPC client with which a node's watchdog process tells the voters that the node has stopped
+// writing. It must fail with the wrong cluster token. It must also fail if a different node than expected
+// answers at a voter's address.
 func TestSpokesmanIsNotBelieved(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -16,26 +16,27 @@ import (
 // best-ranked voter to catch up. Writes continue meanwhile.
 const preferredWait = 2 * time.Second
 
-// Switchover makes another voter primary without losing a commit. The to argument is a name or ID. If it is
-// empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space and then a high
-// priority. It may be called on any node, and returns once the new primary is promoted.
+// Switchover makes another voter primary without losing a commit. The to argument is the target's name or ID.
+// If it is empty, Switchover chooses among the eligible, caught-up voters, preferring free disk space and then
+// a high priority. Switchover may be called on any node, and returns once the new primary is promoted.
 //
-// If the databases cannot be handed over, the old primary continues. A node whose disk is full is rejected
-// while the primary or another eligible voter has free space.
+// If the databases cannot be handed over, the old primary keeps its role. A target whose disk is full is
+// rejected while the primary or another eligible voter has free space.
 func (c *Cluster) Switchover(ctx context.Context, to string) error {
 	return c.requestSwitchover(ctx, to, c.switchover)
 }
 
-// StepDown is [Cluster.Switchover] to the best voter, for a primary that is about to stop or leave. Such a primary
-// is not eligible itself, so it hands over to a voter whose disk is full if no other voter has room.
+// StepDown is [Cluster.Switchover] to the best voter, for a primary that is about to stop or leave the cluster.
+// Unlike Switchover, it accepts a voter whose disk is full even if this primary has free space. It still
+// prefers an eligible voter with free space.
 func (c *Cluster) StepDown(ctx context.Context) error {
 	return c.requestSwitchover(ctx, "", func(ctx context.Context, _ member.IDRequest) (member.Empty, error) {
 		return c.switchTo(ctx, "", true)
 	})
 }
 
-// requestSwitchover runs the switchover and waits for the new primary. It calls the function local if this
-// node is the Raft leader, and otherwise forwards the request to the leader.
+// requestSwitchover runs the switchover and waits for the new primary. If this node is the Raft leader, the
+// local callback performs the switchover. Otherwise the request is forwarded to the leader.
 func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 	local func(context.Context, member.IDRequest) (member.Empty, error)) error {
 	target := ""
@@ -46,7 +47,8 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 		}
 		target = n.ID
 	}
-	// The request below is sent only once. A retry could reach the next leader, which may be the target.
+	// The switchover request is not retried, because the first attempt may already have changed the primary.
+	// The new primary would then reject the retry or, if no target is given, hand over again.
 	before := c.State().Primary
 	if before.Node == target && target != "" {
 		return nil
@@ -64,8 +66,9 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 }
 
 // promotedMeanwhile reports whether the target of a failed switchover has become primary anyway, through a
-// concurrent switchover or failover. It waits a limited time for the local state to show that. It waits only
-// if err is ErrIsPrimary, or a retryable error other than ErrUnreachable; otherwise it returns false.
+// concurrent switchover or failover. It waits a limited time for this node's cluster state to show the target
+// as primary. It returns false immediately unless err is ErrIsPrimary or a retryable error other than
+// ErrUnreachable.
 func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
 	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
 	switch {
@@ -79,8 +82,8 @@ func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err erro
 	return c.Await(ctx, func(s *state.State) bool { return s.Primary.Node == target }) == nil
 }
 
-// awaitSuccessor blocks until the local state has a primary with a higher epoch. It fails if that is not
-// the requested target.
+// awaitSuccessor blocks until this node knows of a primary whose epoch is higher than the given one. It fails
+// if a target was requested and another node became primary.
 func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target string) error {
 	var p state.Primary
 	if err := c.Await(ctx, func(s *state.State) bool { p = s.Primary; return p.Epoch > epoch }); err != nil {
@@ -94,13 +97,13 @@ func (c *Cluster) awaitSuccessor(ctx context.Context, epoch uint64, target strin
 	return nil
 }
 
-// switchover handles a switchover request on the primary.
+// switchover handles a switchover request on the Raft leader. It fails unless this node is the primary.
 func (c *Cluster) switchover(ctx context.Context, r member.IDRequest) (member.Empty, error) {
 	return c.switchTo(ctx, r.ID, false)
 }
 
-// switchTo hands over to the node with the ID wanted, or to the best node if that is empty. The leaving
-// flag means that this node is about to stop or leave.
+// switchTo hands the primary role to the node whose ID is the wanted argument, or to the best node if that
+// argument is empty. The leaving flag means that this node is about to stop or leave the cluster.
 func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (member.Empty, error) {
 	term, err := c.currentTerm()
 	if err != nil {
@@ -131,7 +134,7 @@ func (c *Cluster) switchTo(ctx context.Context, wanted string, leaving bool) (me
 		undo()
 		return member.Empty{}, fmt.Errorf("switch over: another switchover is in progress: %w", ctx.Err())
 	}
-	// No timeout is needed: the term's goroutines observe ctx and always send a result.
+	// No timeout is needed: the primary always sends a result, and it aborts the switchover when ctx is done.
 	if err = <-s.done; err != nil {
 		undo()
 	}
@@ -149,9 +152,9 @@ func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	}
 }
 
-// notifyFenced notifies the voting hosts that nothing can be written in epoch or below, so that they need
-// not wait for the lease to expire. It waits at most one renewal interval. A voter that misses the notice
-// waits as usual.
+// notifyFenced tells the voting hosts that no primary of the given epoch or an earlier one can write anymore.
+// They then need not wait for the lease to expire. notifyFenced waits at most one lease renewal interval for
+// their responses. A voter that misses the notice waits for the lease as usual.
 func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)

@@ -109,12 +109,13 @@ func TestSwitchoverPrefers(t *testing.T) {
 	}
 }
 
-// A new primary hears from its followers one by one, so a switchover waits a limited time for the one with
-// the highest priority.
+// A switchover without a target waits a limited time for the follower with the highest priority to catch up.
+// That follower may only seem to lag, because a recently promoted primary may not have heard from it yet.
 func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
-	w.timing.Lease = 5 * time.Second // the switchover waits this long plus two seconds
+	// A switchover waits one lease duration plus two seconds for the highest-priority follower to catch up.
+	w.timing.Lease = 5 * time.Second
 	first := w.add("n1", nil)
 	bootstrapApp(w, first)
 	preferred := w.add("n2", func(c *cluster.Config) { c.Priority = 5 })
@@ -149,7 +150,7 @@ func TestSoleVoterCantSwitchOver(t *testing.T) {
 	}
 }
 
-// Switchovers to the same node all succeed, although only one of them changes the primary.
+// Concurrent switchovers to the same node all succeed, although only one of them changes the primary.
 func TestConcurrentSwitchoversToOneNode(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

@@ -14,8 +14,10 @@ import (
 // stallable is a cluster of three nodes with automatic timing whose primary can be stalled.
 type stallable struct {
 	*testCluster
-	stall  atomic.Int64 // how long the next LeaseTiming call blocks
-	margin atomic.Int64 // the longest margin published with a deadline
+	stall atomic.Int64 // how long to stall the primary when it next publishes a write deadline
+	// margin is the longest safety margin that any primary has published. A primary stops writing that long
+	// before its lease expires.
+	margin atomic.Int64
 }
 
 func newStallable(t *testing.T, quiet time.Duration) *stallable {
@@ -40,15 +42,17 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	return w
 }
 
-// changed reports whether all nodes know of a change of timing level with the given cause.
+// changed reports whether all nodes know that the cluster's timing level (its lease duration preset) was
+// changed for the given cause.
 func (w *stallable) changed(cause state.TimingCause) bool {
 	return !slices.ContainsFunc(w.nodes, func(n *node) bool {
 		return !slices.ContainsFunc(n.c.State().TimingChanges, func(c state.TimingChange) bool { return c.Cause == cause })
 	})
 }
 
-// stallUntil blocks the primary's lease renewals for the given length once per interval, as long as the
-// timing level is lan. It returns when all nodes know of a change of level with the given cause.
+// stallUntil repeatedly stalls the primary's lease renewals, until all nodes know that the cluster's lease
+// timing was changed for the given cause. The length and interval arguments say how long each stall lasts and
+// how often one starts. Stalls start only while the cluster uses the shortest lease (lan).
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
 	w.eventually("a change of level because of "+string(cause), func() bool {

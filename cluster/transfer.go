@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// TransferPrimary is like [Cluster.Switchover], but also works on a primary that is the only voter, as in a
-// cluster of two hosts. In that case it first makes the target a voter. The new primary later demotes this
-// node, so that there is one voter again.
+// TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works on a primary that
+// is the only voter. That is common in a cluster of two hosts. TransferPrimary then first makes the target a
+// voter. The new primary later demotes this node, so that there is one voter again.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

@@ -61,8 +61,8 @@ func checkUpgrade(t *testing.T, err error, texts ...string) {
 	}
 }
 
-// TestCommandOfLaterVersion checks that a node that cannot read a Raft log entry stops with an explanation
-// at every start. Recovery fails too, because it would drop the entry.
+// TestCommandOfLaterVersion checks that a node stops with an explanation at every start if it cannot read a
+// Raft log entry. A quorum-loss recovery on that node must fail as well, because it would drop the entry.
 func TestCommandOfLaterVersion(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ entry, says string }{
@@ -106,8 +106,8 @@ func (s stateOf) Apply(uint64, []byte) any  { return nil }
 func (s stateOf) Snapshot() ([]byte, error) { return []byte(s), nil }
 func (s stateOf) Restore([]byte) error      { return nil }
 
-// TestSnapshotOfLaterVersion checks that a snapshot from a newer version prevents both startup and
-// recovery.
+// TestSnapshotOfLaterVersion checks that a Raft snapshot from a newer version prevents both startup and a
+// quorum-loss recovery.
 func TestSnapshotOfLaterVersion(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)

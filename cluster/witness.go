@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Witness reports whether this node is a voter without databases. That is fixed when the node joins,
-// regardless of later configuration.
+// Witness reports whether this node is a witness, a voter that stores no databases. This is decided when the
+// node joins, and later configuration does not change it.
 func (c *Cluster) Witness() bool { return c.config.Witness }
 
 // IsWitness reports whether a data directory belongs to a witness.
@@ -29,9 +29,9 @@ func (c *Cluster) resolveWitness() error {
 	return nil
 }
 
-// leadAsWitness runs while a witness is the Raft leader, which can happen when no other node's Raft log is
-// recent enough. It transfers leadership to the best other voter, which then becomes the candidate, and
-// returns after the transfer.
+// leadAsWitness runs while a witness, a voter without databases, is the Raft leader. That can happen when no
+// other node's Raft log is recent enough. leadAsWitness transfers leadership to the best other voter, which can
+// then become primary. It retries until a transfer succeeds or ctx is done.
 func (c *Cluster) leadAsWitness(ctx context.Context) error {
 	tick := time.NewTicker(c.config.Timing.Raft)
 	defer tick.Stop()

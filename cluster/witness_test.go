@@ -11,9 +11,9 @@ import (
 
 func asWitness(c *cluster.Config) { c.Witness = true }
 
-// startTwoWithWitness starts two nodes with databases and a witness. It returns once all three vote and the
-// second node has heard from the primary. Without that contact, the second node would wait for the dead
-// primary instead of taking over.
+// startTwoWithWitness starts two nodes with databases and a witness, a voter without databases. It returns once
+// all three vote and the second node has heard from the primary. Tests that kill the primary need that contact.
+// Without it, the second node would wait for the primary to return instead of taking over.
 func startTwoWithWitness(t *testing.T, timing cluster.Timing) (w *testCluster, first, second, witness *node) {
 	w = newTestCluster(t)
 	w.timing = timing
@@ -32,8 +32,9 @@ func startTwoWithWitness(t *testing.T, timing cluster.Timing) (w *testCluster, f
 	return w, first, second, witness
 }
 
-// TestWitnessMakesMajority checks that the surviving host becomes primary with the witness's vote, and that
-// syncs resume with all acknowledged commits once the other host returns.
+// TestWitnessMakesMajority checks that the second host takes over with the witness's vote when the primary is
+// killed. Once the killed host returns, commits must be acknowledged again, and no acknowledged commit may be
+// lost.
 func TestWitnessMakesMajority(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())
@@ -55,8 +56,8 @@ func TestWitnessMakesMajority(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestWitnessPassesOn checks that a witness that Raft elects transfers leadership, and that the next
-// primary's epoch is at most two higher.
+// TestWitnessPassesOn checks that a witness, a voter without databases, transfers Raft leadership to another
+// node after winning an election. The next primary's epoch must exceed the old primary's by at most two.
 func TestWitnessPassesOn(t *testing.T) {
 	t.Parallel()
 	w, _, _, witness := startTwoWithWitness(t, stableTiming)
@@ -73,8 +74,9 @@ func TestWitnessPassesOn(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestWitnessIsRefused checks that a switchover to a witness, a second witness, and the conversion of a
-// member with databases are all rejected. A witness stays one when restarted without the setting.
+// TestWitnessIsRefused checks the restrictions on a witness, a voter without databases. A switchover to the
+// witness must fail, and a second witness cannot join. A member with databases cannot restart as a witness. The
+// witness must remain a witness when it restarts without the witness setting.
 func TestWitnessIsRefused(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := startTwoWithWitness(t, stableTiming)
@@ -100,8 +102,8 @@ func TestWitnessIsRefused(t *testing.T) {
 	w.awaitVoters(3)
 }
 
-// TestWitnessStandsBy checks that a witness votes beside two hosts with databases, but not beside three or
-// one.
+// TestWitnessStandsBy checks that a witness, which stores no databases, votes when the cluster has two hosts
+// with databases. It must not vote when the cluster has one or three such hosts.
 func TestWitnessStandsBy(t *testing.T) {
 	t.Parallel()
 	w, first, _, witness := startTwoWithWitness(t, stableTiming)
@@ -122,9 +124,10 @@ func TestWitnessStandsBy(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLastPrimaryIsAwaited simulates a power failure while the primary writes with only the witness to
-// renew its lease. The other host lacks those commits. Even after a restart, it must wait until that
-// primary returns or an operator removes it.
+// TestLastPrimaryIsAwaited checks that a host does not take over if it may lack the last primary's newest
+// commits. The second host is down while the primary keeps writing, with its lease granted by a witness that
+// stores no data. Then the primary and the witness crash. Even across restarts, the second host must wait until
+// the primary returns or an operator removes it.
 func TestLastPrimaryIsAwaited(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())
@@ -132,7 +135,9 @@ func TestLastPrimaryIsAwaited(t *testing.T) {
 	if last == first {
 		other = second
 	}
-	for _, n := range w.nodes { // keep the addresses, because no node stays up to pass on new ones
+	// Keep each node's address across restarts. This test restarts all nodes, so none stays up to tell the
+	// others about new addresses.
+	for _, n := range w.nodes {
 		address := n.c.Address()
 		n.configure = func(c *cluster.Config) { c.Listen = address }
 	}

@@ -31,12 +31,13 @@ type Controller struct {
 	started time.Duration
 	stalls  chan stall // queues at most one report of late renewals for the leader
 
-	mu          sync.Mutex         // held while the leader decides on a change of timing level
-	settings    map[string]setting // the last response of each member, by ID; guarded by mu
-	lastWarning string             // the last logged reason why the timing level could not change; guarded by mu
+	mu          sync.Mutex         // held while the leader decides whether to change the cluster's lease timing
+	settings    map[string]setting // each member's last reported timing setting, by ID; guarded by mu
+	lastWarning string             // the last logged reason why the lease timing could not change; guarded by mu
 }
 
-// New returns a member's controller. The uptime that it reports counts from this call.
+// New returns the controller for member m. The controller reports the time since this call to the Raft leader
+// as the node's uptime.
 func New(m *member.Member, config Config) *Controller {
 	return &Controller{member: m, config: config, started: clock.Now(), stalls: make(chan stall, 1),
 		settings: map[string]setting{}}
@@ -50,8 +51,9 @@ func (c *Controller) RegisterHandlers() {
 	member.AnswerAtLeader(c.member, methodStalled, c.raiseAfter)
 }
 
-// Run applies the cluster's timing level to this node until ctx is done. It also notifies the leader when
-// this node has lost the primary role while lease renewals were late.
+// Run applies the cluster's current lease and Raft timing to this node until ctx is done. If this node loses
+// the primary role while lease renewals are late, Run also reports that to the Raft leader. The leader can then
+// lengthen the lease.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -63,8 +65,9 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// Call Limit only for its side effect: if the lease has grown, the voter stores the new duration on
-			// disk, ideally before a renewal requests it.
+			// A voter grants no lease longer than a maximum stored on its disk. Call Limit only for its side
+			// effect of raising that maximum in the background. Ideally the maximum is stored before the
+			// primary requests the longer lease.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

@@ -20,14 +20,15 @@ type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
 	Uptime time.Duration `json:"uptime"` // the member's process uptime; zero if it did not respond to the last poll
-	older  bool          // the member runs a version without timing levels
+	older  bool          // the member runs a version without adaptive timing
 }
 
 func (c *Controller) ownSetting() setting {
 	return setting{Auto: c.config.Timing.Auto, Lease: c.config.Timing.Lease, Uptime: clock.Now() - c.started}
 }
 
-// pollLocked asks all members for their settings. One that does not respond keeps its last known setting.
+// pollLocked asks all members for their timing settings. A member that does not respond keeps its last known
+// setting.
 func (c *Controller) pollLocked(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, c.member.Timing().Lease+time.Second)
 	defer cancel()
@@ -57,17 +58,20 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns the change of timing level to commit, or nil if there is none. The wanted argument is the
-// change that the observed delays call for, if any. The error says why a change is not possible now.
+// decide returns the change of timing level (the cluster's lease duration preset) to commit, or nil if there is
+// none. The wanted argument is the change proposed because of lease renewal delays, if any. The error says why
+// a change is not possible now.
 //
-// An explicit --timing setting takes precedence over wanted. The shortest explicit lease among the potential
-// voters fixes the level, because every voter can grant that lease.
+// An explicit --timing setting takes precedence over the proposed change, but only on a member that may vote.
+// If several such members have one, the shortest lease wins, because every voter can grant it.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
-		explicit         state.Node // the potential voter with the shortest explicit lease
-		unknown          error
-		anyAuto          bool
+		// explicit is the member whose fixed (not auto) --timing setting has the shortest lease. Members that
+		// may not vote are ignored.
+		explicit state.Node
+		unknown  error
+		anyAuto  bool
 	)
 	for _, n := range s.Members() {
 		switch own, known := settings[n.ID]; {
@@ -85,8 +89,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// A member that has never responded may run an old binary without timing levels, so change nothing. Once
-	// the state records a change of level, all members are known to support levels.
+	// A member that has never reported its timing may run an old binary without adaptive timing, so change
+	// nothing. This applies only to the cluster's first timing change. That change requires support from every
+	// member, and old binaries cannot join afterward.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
@@ -94,8 +99,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// A member's --timing setting has fixed the level, and it may be the member that has not responded. Keep
-	// the level until that member responds.
+	// The cluster's timing was pinned by some member's explicit --timing setting. That member may be one whose
+	// setting is unknown, so keep the timing until every member has reported its setting.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -105,8 +110,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits the change of timing level that [decide] returns, if any. The wanted change was
-// chosen while the cluster was at the level named from, and is ignored if the level has changed since.
+// changeLocked commits a change of timing level (the cluster's lease duration preset) if [decide] returns one.
+// The wanted argument is the proposed change, and the from argument is the level on which that proposal was
+// based. The proposal is ignored if the cluster is no longer at that level.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()
@@ -131,8 +137,8 @@ func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted 
 	return nil
 }
 
-// level returns the cluster's timing level. This node's own level can differ if its timing is set
-// explicitly.
+// level returns the cluster's timing level, which is its current lease duration preset. This node's own level
+// can differ if it runs with an explicit --timing setting.
 func (c *Controller) level() lease.Level {
 	if newest, ok := c.member.State().Timing(); ok {
 		return newest.Level

@@ -14,19 +14,21 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// stall reports that a primary lost its role while a lease renewal was late. It exists only in that node's
-// memory, so a crash does not raise the timing level.
+// stall reports that a primary lost its role while a lease renewal was late. The Raft leader may respond by
+// lengthening the lease. The former primary keeps the report only in memory, so a crash of the primary does not
+// lengthen the lease.
 type stall struct {
 	Name  string        `json:"name"`  // the node's name
-	Level lease.Level   `json:"level"` // the timing level while the renewal was late
-	Delay time.Duration `json:"delay"` // how late the renewal was when the term ended
+	Level lease.Level   `json:"level"` // the lease duration preset in force when the primary lost its role
+	Delay time.Duration `json:"delay"` // how late the lease renewal was when the primary lost its role
 	Age   time.Duration `json:"age"`   // time since the stall began, when the report was sent
 	began time.Duration
 }
 
-// Deposed records that this node lost the primary role while a lease renewal was late by delay. The report is
-// queued and sent to the Raft leader as soon as there is one. Deposed does nothing if this node's timing is
-// not automatic or is at the highest level, or if an earlier report is still queued.
+// Deposed records that this node lost the primary role while a lease renewal was late by the given delay. The
+// report is queued and sent to the Raft leader as soon as there is one. Deposed does nothing if this node's
+// timing is not automatic or already has the longest lease. It also does nothing if an earlier report is still
+// queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -49,8 +51,9 @@ func (c *Controller) reportStalls(ctx context.Context) {
 	}
 }
 
-// report sends a stall to the leader, retrying until the leader accepts or rejects it. It gives up after
-// Config.Quiet or one minute, whichever is longer.
+// report tells the Raft leader that this node lost the primary role while lease renewals were late. It retries
+// until the leader accepts or rejects the report. It gives up after Config.Quiet or one minute, whichever is
+// longer.
 func (c *Controller) report(ctx context.Context, s stall) {
 	ctx, cancel := context.WithTimeout(ctx, max(c.config.Quiet, time.Minute))
 	defer cancel()
@@ -58,8 +61,8 @@ func (c *Controller) report(ctx context.Context, s stall) {
 		changed := c.member.Raft.Changed()
 		s.Age = clock.Now() - s.began
 		_, err := member.Attempt(ctx, c.member, methodStalled, s, c.raiseAfter)
-		// Stop on success or a permanent error. An unknown method is permanent here: the leader is too old for
-		// timing levels.
+		// Stop on success or a permanent error. An unknown RPC method is permanent here: the leader runs a
+		// version without adaptive timing.
 		if !member.Retryable(err) || rpc.Code(err) == rpc.CodeUnknownMethod {
 			c.config.Logger.Debug("reported a stall to the leader", "delay", s.Delay, "error", err)
 			return
@@ -68,9 +71,10 @@ func (c *Controller) report(ctx context.Context, s stall) {
 	}
 }
 
-// raiseAfter runs on the leader when a former primary reports late lease renewals. It raises the timing
-// level, unless the level is already high enough or fewer than a quorum of the voters ran throughout the
-// delay. A repeated report changes nothing, because the new level is derived from the level in the report.
+// raiseAfter runs on the Raft leader when a former primary reports late lease renewals. It moves the cluster to
+// a timing level (a preset) with a longer lease, unless the lease is already long enough. It ignores the report
+// unless a quorum of the voters has been running since the renewals became late. A repeated report changes
+// nothing, because the new level is computed from the level in the report.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err
@@ -89,8 +93,9 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has been running for at least age. If not, the
-// primary was deposed because the other nodes were down, and a longer lease would not have helped.
+// quorumSurvived reports whether a quorum of the voters has been running for longer than age. If not, the
+// primary was deposed because the other nodes were down, and a longer lease would not have helped. The archive
+// and nodes of older versions report no uptime, and count as running.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

@@ -15,14 +15,16 @@ import (
 )
 
 const (
-	// checkInterval is how often a primary evaluates its renewals.
+	// checkInterval is how often a primary checks its lease renewal delays to decide whether the lease should
+	// be longer or shorter.
 	checkInterval = time.Second
-	// pollInterval is how often a primary polls the members' settings, which change when a member restarts.
+	// pollInterval is how often a primary routinely asks the members for their timing settings, which can
+	// change when a member restarts.
 	pollInterval = 15 * time.Second
 )
 
-// Term adjusts the timing level to the lease renewal delays that one primary observes during its term. It
-// is safe for concurrent use.
+// Term tracks the lease renewal delays of one primary during its term. Based on them, it lengthens or shortens
+// the cluster's lease. It is safe for concurrent use.
 type Term struct {
 	c *Controller
 
@@ -43,13 +45,13 @@ func (t *Term) Observe(delay time.Duration) {
 	t.adapter.Observe(clock.Now(), t.c.member.Timing().Level(), delay)
 }
 
-// Run changes the timing level when the lease renewal delays or the members' settings call for it, until
-// ctx is done.
+// Run lengthens or shortens the cluster's lease as needed, until ctx is done. It bases each change on the lease
+// renewal delays and on the members' --timing settings.
 func (t *Term) Run(ctx context.Context) {
 	var (
-		polled   []string // IDs of the members when their timing settings were last requested
+		polled   []string // member IDs at the time of the last poll for timing settings
 		nextPoll time.Duration
-		refused  bool // the last attempt to change the timing level had no effect
+		refused  bool // the last attempt to change the lease duration had no effect
 	)
 	for {
 		select {
@@ -73,8 +75,8 @@ func (t *Term) Run(ctx context.Context) {
 	}
 }
 
-// wanted returns the current timing level, and the change that the lease renewal delays call for. The
-// change is nil if none is needed or the timing is fixed.
+// wanted returns the current timing level (a lease duration preset), and proposes a change based on the recent
+// lease renewal delays. The change is nil if none is needed or if an explicit --timing setting pins the level.
 func (t *Term) wanted() (lease.Level, *state.TimingChange) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

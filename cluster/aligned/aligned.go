@@ -18,9 +18,9 @@ var origin = time.Now()
 // start, so the wait is at most d. Timers whose interval is d or a divisor of d fire at the same moment.
 func After(d time.Duration) <-chan time.Time { return time.After(untilNext(time.Since(origin), d)) }
 
-// AfterAmong is like [After], but spreads tasks over the interval d. Thousands of tasks would monopolize
-// the CPU if they all ran together. A hash of name selects the task's offset within d, which is a multiple
-// of step.
+// AfterAmong is like [After], but spreads tasks over the interval d. Thousands of tasks would monopolize the
+// CPU if they all ran together. A hash of name selects the task's offset within the interval. Each offset is a
+// multiple of step.
 func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	h := fnv.New32a()
 	h.Write([]byte(name))
@@ -34,5 +34,5 @@ func Later(d time.Duration) time.Duration {
 	return d + untilNext(passed+d, granularity)
 }
 
-// untilNext returns the time from passed to the next higher multiple of d.
+// untilNext returns how much must be added to the first argument to reach the next higher multiple of d.
 func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

@@ -11,14 +11,17 @@ import (
 	"sync"
 )
 
-// overflow locates the content of a record that is too large for one compare-and-swap, as happens with
-// thousands of databases. The ordinary (version 1) encoding of such a record is split into overflow
-// objects, and a small version 2 record lists their keys. The overflow objects are written first, so a
-// change still takes effect only when the record is written.
+// overflow locates the extra objects that hold the archive voter's state when it is too large for one object.
+// Normally that state is a single object, the record, which is replaced by compare-and-swap. With thousands of
+// databases, its ordinary (version 1) encoding is split into overflow objects, and a small version 2 record
+// lists their keys. The overflow objects are written first, so a change takes effect only when the record is
+// written.
 type overflow struct {
-	objects    []string // keys of the overflow objects, in the order in which they are concatenated
-	textSum    sum      // SHA-256 of the concatenated objects
-	contentSum sum      // SHA-256 of the Raft state and database content; unchanged by a lease renewal
+	objects []string // keys of the objects that hold the pieces of the encoded state, in order
+	textSum sum      // SHA-256 of the concatenated objects
+	// contentSum is the SHA-256 of the Raft state and database content. It excludes the lease, so renewing the
+	// lease alone does not change it.
+	contentSum sum
 }
 
 type sum [sha256.Size]byte
@@ -31,7 +34,8 @@ func (r *Record) contentSum() (sum, error) {
 	return sum(h.Sum(nil)), errors.Join(err, e.Encode(r.tails()))
 }
 
-// encodeOverflow is like [Record.encode] for a record whose content is in overflow objects.
+// encodeOverflow is like [Record.encode] for a record that is too large for one object. Instead of the content,
+// the result holds the keys of the separate objects that store it, and their checksum.
 func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) {
 	f := r.file(overflowVersion)
 	f.Beside = r.overflow.objects
@@ -41,9 +45,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow stores text, the oversized encoding of the record next, in new overflow objects. It reuses
-// the existing objects if the Raft state and database content are unchanged. It returns a small record that
-// refers to the objects, for the caller to write.
+// putOverflow stores an archive voter record that is too large for one object. It splits text, the record's
+// full encoding, across several new objects. It reuses the existing objects if the Raft state and database
+// content are unchanged. It returns a small encoded record that refers to the objects, for the caller to write.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -75,26 +79,30 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// contentPrefix is the name prefix of overflow objects within [Folder].
+// contentPrefix starts the names of the objects, within [Folder], that hold the pieces of an archive voter's
+// state when it is too large for one object.
 const contentPrefix = "content-"
 
-// IsContent reports whether key names an overflow object. These hold the content of a large record and are
-// deleted when that content is replaced.
+// IsContent reports whether key names an object that holds a piece of the state of the archive voter with the
+// given ID. Such objects are used when that state is too large for one object. This package deletes them when
+// it replaces their content.
 func IsContent(id, key string) bool {
 	name, ok := strings.CutPrefix(key, Folder(id)+contentPrefix)
 	return ok && !strings.Contains(name, "/")
 }
 
-// deleteOverflow deletes the overflow objects of a replaced record, unless the current record still uses
-// them.
+// deleteOverflow deletes the extra objects that held the content of a large record that was just replaced. It
+// keeps them if the current record still uses them.
 func (r *register) deleteOverflow(ctx context.Context, old, now *Record) {
 	if old == nil || old.overflow == nil || old.overflow == now.overflow {
 		return
 	}
-	_ = r.store.Delete(ctx, old.overflow.objects...) // leftovers are deleted when the voter is removed
+	// Ignore the error. Objects that could not be deleted now are deleted when the archive voter is removed.
+	_ = r.store.Delete(ctx, old.overflow.objects...)
 }
 
-// loadOverflow reads and verifies a record's overflow objects and fills in its Raft and Held fields.
+// loadOverflow completes a large record whose content is stored in separate objects. It reads and verifies
+// those objects, and fills in the record's Raft state and unarchived commits.
 func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 	text, err := readConcatenated(ctx, r.store, record.overflow.objects)
 	if err != nil {
@@ -119,8 +127,8 @@ func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte, err error) {
 	for _, key := range keys {
 		piece, _, err := st.Read(ctx, key)
-		// Do not wrap ErrAbsent: the caller would conclude that the voter's record is missing, not just an overflow
-		// object.
+		// Do not wrap ErrAbsent. The caller would conclude that the archive voter's whole state was deleted,
+		// when only one piece of a large state is missing.
 		if errors.Is(err, ErrAbsent) {
 			return nil, fmt.Errorf("overflow object %s is missing because the record was updated concurrently", key)
 		}
@@ -132,8 +140,8 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails reads the voter's record at the given object key and returns, by database, the unarchived commits
-// that it stores for a restore ([Tail.Open]). It does not need the voter's encryption key.
+// Tails reads an archive voter's state from the object at key, and returns each database's unarchived commits.
+// These are the copies meant for a restore ([Tail.Open]), so Tails does not need the voter's encryption key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -21,13 +21,15 @@ func NewID() string { return Prefix + identity.NewID() }
 // Is reports whether id belongs to an archive voter.
 func Is(id string) bool { return strings.HasPrefix(id, Prefix) }
 
-// Key returns the key of a voter's record in the archive.
+// Key returns the key of the object that stores the state of the archive voter with the given ID.
 func Key(id string) string { return id + ".json" }
 
-// Folder returns the key prefix of the objects to which a voter's record refers.
+// Folder returns the key prefix of an archive voter's additional objects, such as those that hold unarchived
+// commits.
 func Folder(id string) string { return id + "/" }
 
-// Record is the voter's durable state.
+// Record is the durable state of the archive voter, an object store that casts the third vote in a two-host
+// cluster.
 type Record struct {
 	Number uint64 // incremented by each write
 	Write  string // random ID of the write that produced this record
@@ -35,11 +37,13 @@ type Record struct {
 	Raft   Raft
 	Held   Held
 
-	overflow *overflow // the separate objects that store Raft and Held if the record is too large; otherwise nil
+	// overflow locates the separate objects that store the record's content if it is too large for one object.
+	// Otherwise it is nil.
+	overflow *overflow
 }
 
-// Claim states which host holds or held the primary's lease with the archive voter's consent, and in which
-// epoch. It is comparable, and the zero value means no claim.
+// Claim is a lease that the archive, acting as the third voter, has granted to a primary. It names that host
+// and its epoch, and it may have expired. Claim is comparable, and the zero value means no claim.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
@@ -88,13 +92,14 @@ func (r Raft) Last() (index, term uint64) {
 // Held maps each database name to the unarchived transactions that the archive voter stores for it.
 type Held map[string]Tail
 
-// Tail holds the transactions of one database that are not archived yet. Archived is the last archived
-// position, and Parts continue from there in order.
+// Tail holds the transactions of one database that are not archived yet. The Archived field is the last
+// archived position, and the Parts field lists the transactions after it, in order.
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// Open is a second copy of the unarchived commits. It is stored outside the record's encrypted part, so
-	// that a restore can read it without the voter's key. The creator of the Tail defines its format.
+	// Open holds this database's unarchived commits in a form that a restore can read. The other fields are
+	// encrypted with a key that only cluster members have, but Open is stored outside that encryption. The code
+	// that fills in this field defines its format.
 	Open []byte `json:"-"`
 }
 
@@ -104,12 +109,13 @@ type Part struct {
 	Data   []byte         `json:"data,omitempty"`
 	Object string         `json:"object,omitempty"` // object key; if set, Data is empty
 	Size   int64          `json:"size,omitempty"`   // size of Object
-	// Copy is the key of a second object with the same transactions, for a restore that does not have the
-	// voter's encryption key.
+	// Copy is the key of a second object with the same transactions as the one named by the Object field. A
+	// restore reads this copy, because the original is encrypted with a key that only cluster members have.
 	Copy string `json:"copy,omitempty"`
 }
 
-// End returns the position after the last transaction, or Archived if there are no parts.
+// End returns the position after the last transaction in t. If t holds no transactions, End returns the last
+// archived position.
 func (t Tail) End() state.Position {
 	if n := len(t.Parts); n > 0 {
 		return t.Parts[n-1].To
@@ -126,35 +132,38 @@ func (h Held) Positions() map[string]state.Position {
 	return all
 }
 
-// Record format versions. Version 2 keeps the content in separate objects and is written only when a
-// version 1 record would exceed maxRecord. Older binaries cannot read version 2, but they could not write a
-// record of that size either.
+// Format versions of the archive voter's stored state. Version 2 keeps the content in separate objects, and is
+// written only when version 1 would exceed maxRecord bytes. Older binaries cannot read version 2. That is
+// acceptable, because they cannot write a state of that size and so could not use the voter anyway.
 const (
 	recordVersion   = 1
 	overflowVersion = 2
 )
 
-// file is the JSON format of the record. The Lease field is not encrypted, so that operators can read it.
+// file is the JSON format in which the archive voter's state is stored. The Lease field is not encrypted, so
+// that operators can read it.
 type file struct {
-	Version int               `json:"version"`
-	Number  uint64            `json:"number"`
-	Write   string            `json:"write"`
-	Lease   *Claim            `json:"lease,omitempty"`
-	Tails   map[string][]byte `json:"tails,omitempty"` // unarchived commits of each database, for a restore ([Tail.Open])
-	Sealed  []byte            `json:"sealed"`
-	// keys of the objects that store an oversized record's content; only in [overflowVersion]
+	Version int    `json:"version"`
+	Number  uint64 `json:"number"`
+	Write   string `json:"write"`
+	Lease   *Claim `json:"lease,omitempty"`
+	// Tails holds each database's unarchived commits in the form that a restore reads ([Tail.Open]).
+	Tails  map[string][]byte `json:"tails,omitempty"`
+	Sealed []byte            `json:"sealed"`
+	// Beside lists the keys of the objects that store the content of a record that is too large for one object.
+	// It is set only in [overflowVersion].
 	Beside []string `json:"beside,omitempty"`
 }
 
-// content is the encrypted part of the record.
+// content is the encrypted part of the archive voter's stored state.
 type content struct {
 	Raft Raft `json:"raft"`
 	Held Held `json:"held,omitempty"`
 }
 
-// Errors from decoding a record.
+// Errors from decoding the archive voter's stored state.
 var (
-	// ErrRecord means that the object is not a valid record of this voter.
+	// ErrRecord means that the stored object is not a valid [Record] of this archive voter.
 	ErrRecord = errors.New("invalid archive voter record for this cluster")
 	// ErrVersion means that a newer version of lsnode wrote the record.
 	ErrVersion = errors.New("record was written by a newer lsnode; upgrade this node")
@@ -169,8 +178,8 @@ func (r *Record) file(version int) file {
 	return f
 }
 
-// tails returns, by database, the copies of unarchived commits that are stored for a restore ([Tail.Open]).
-// It omits empty ones.
+// tails returns each database's unarchived commits in the form that a restore reads ([Tail.Open]). It omits
+// databases that have none.
 func (r *Record) tails() map[string][]byte {
 	tails := map[string][]byte{}
 	for db, t := range r.Held {
@@ -181,7 +190,8 @@ func (r *Record) tails() map[string][]byte {
 	return tails
 }
 
-// encode returns the record as a single version 1 object, given the voter's ID and encryption key.
+// encode returns the record's JSON in format version 1, which keeps the whole record in one object. The
+// arguments are the archive voter's ID and encryption key.
 func (r *Record) encode(id string, key []byte) ([]byte, error) {
 	f := r.file(recordVersion)
 	f.Tails = r.tails()
@@ -202,8 +212,8 @@ func (r *Record) encode(id string, key []byte) ([]byte, error) {
 // maxRecord is the maximum size of an object that is written by compare-and-swap.
 const maxRecord = 1 << 20
 
-// associatedData returns the data that is authenticated together with the encrypted part, so that parts of
-// different records cannot be combined.
+// associatedData returns the data that is authenticated together with the record's encrypted part. It ties that
+// part to the voter ID, record number, write ID and lease, so that it cannot be moved to another record.
 func (f file) associatedData(id string) []byte {
 	var claim Claim
 	if f.Lease != nil {
@@ -230,8 +240,8 @@ func parse(text []byte) (f file, err error) {
 	return f, nil
 }
 
-// decode parses and decrypts a record. If its content is in overflow objects, the caller must complete it
-// with [register.loadOverflow].
+// decode parses and decrypts a record. A large record keeps its content in separate objects, which the caller
+// must then read with [register.loadOverflow].
 func decode(text []byte, id string, key []byte) (*Record, error) {
 	f, err := parse(text)
 	if err != nil {
@@ -264,7 +274,7 @@ func decode(text []byte, id string, key []byte) (*Record, error) {
 	return r, nil
 }
 
-// maxPlain limits the decompressed size of a record.
+// maxPlain limits the size, in bytes, to which a record's encrypted part may decompress.
 const maxPlain = 256 << 20
 
 // newWriteID returns a unique random ID for a write.
