@@ -11,16 +11,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// methodPropose submits a command to the leader. Other nodes forward it.
+// methodPropose is the RPC method that submits a command to the Raft leader. A node that is not the leader
+// forwards the request.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is the RPC method with which the primary of a two-host cluster checks that the other host
-// can use the archive voter. It also serves as the probe for whether a node's version supports the archive
-// voter.
+// MethodAbsent is the RPC method with which the primary of a two-host cluster checks that the other host can
+// use the archive as the third voter. Older versions lack the method, so calling it also shows whether a node
+// supports that feature. The name does not describe either purpose.
 const MethodAbsent = "cluster.absent"
 
-// Apply proposes a command to Raft, and returns the epoch counter after the command. It works only on the
-// leader.
+// Apply proposes a command to Raft and waits for the result. It returns the cluster's epoch counter after the
+// command. It works only on the Raft leader.
 func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, error) {
 	data, err := command.Encode()
 	if err != nil {
@@ -53,8 +54,9 @@ func (m *Member) Propose(ctx context.Context, command state.Command) error {
 	return nil
 }
 
-// propose applies a command from Propose on the leader. It accepts only the commands that any node may request,
-// which excludes those that promote a primary or change the membership.
+// propose runs on the Raft leader and applies a command that a node has submitted with Propose. It accepts only
+// the kinds of command that any node may request. For example, it rejects commands that promote a primary or
+// add a member.
 func (m *Member) propose(ctx context.Context, command state.Command) (proposeResponse, error) {
 	if command.AddDatabase == nil && command.RemoveDatabase == nil && command.Archive == nil &&
 		command.RaiseEpoch == nil && command.ResumeDatabase == nil &&
@@ -103,14 +105,16 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	}
 	err := m.Call(ctx, leader, name, in, &out)
 	if from != "" && errors.Is(err, rpc.ErrUnreachable) {
-		// Wrap the error in ErrUnreachable, which is still recognizable after an RPC. The sender could not
-		// identify rpc.ErrUnreachable and would not retry.
+		// Another node sent this request and will receive the error. rpc.ErrUnreachable is not recognizable
+		// after it crosses an RPC, but this package's ErrUnreachable is. Wrap the error in the latter, so that
+		// the other node retries.
 		err = fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	return out, err
 }
 
-// AnswerAtLeader registers an RPC method that is handled through [AtLeader].
+// AnswerAtLeader registers an RPC method that must run on the Raft leader. The handler calls the given function
+// if this node is the leader, and otherwise forwards the request; see [AtLeader].
 func AnswerAtLeader[In, Out any](m *Member, name string, do func(context.Context, In) (Out, error)) {
 	m.Server.Handle(name, Method(func(ctx context.Context, from string, in In) (Out, error) {
 		return AtLeader(ctx, m, from, name, in, do)
@@ -144,13 +148,15 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange runs on the leader before the archive voter is enabled or disabled. It returns true
-// if the setting already has the wanted value. It rejects enabling if the cluster has a witness.
+// checkArchiveVoteChange validates a request to enable or disable the archive as a voter. It runs on the Raft
+// leader. The done result is true if the setting already has the wanted value, so that nothing needs to be
+// proposed. Enabling is rejected if the cluster has a witness.
 //
-// The first time the setting changes, every member must confirm by RPC that it supports the archive voter. An
-// older version would exit on reading the Raft log entry.
+// The first time the setting changes, every member must confirm by RPC that it supports the feature. An older
+// version would exit on reading the Raft log entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
-	if err := m.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
+	// Apply all committed log entries first, because a new leader's state may lag behind its log.
+	if err := m.Raft.Barrier(ctx); err != nil {
 		return false, err
 	}
 	s := m.State()
@@ -164,7 +170,8 @@ func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done 
 				ErrInvalid, members[i].Name, members[i].Name)
 	}
 	if s.ArchiveVote != nil {
-		return false, nil // the command was committed before, so all members support it
+		// The setting has been changed before, so all members support the command that changes it.
+		return false, nil
 	}
 	if err := m.EachKnows(ctx, MethodAbsent); err != nil {
 		return false, fmt.Errorf("enable the archive voter: %w", err)

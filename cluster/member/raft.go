@@ -8,8 +8,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Voters returns the IDs of the voters in the newest configuration, committed or
-// not.
+// Voters returns the IDs of the voters in the newest Raft configuration, committed or not.
 func (m *Member) Voters() []string { return slices.Clone(m.Raft.Voters()) }
 
 // IsVoter reports whether a node is a voter.
@@ -25,10 +24,12 @@ func (m *Member) SoleVoter() bool {
 // Leader returns the ID of Raft's leader as far as this node knows, or "".
 func (m *Member) Leader() string { return m.Raft.Leader() }
 
-// VotingHosts returns the IDs of the voters, without the archive voter.
+// VotingHosts returns the IDs of the voters that are nodes. It omits the archive, which can be the third voter
+// of a two-host cluster.
 func (m *Member) VotingHosts() []string { return slices.DeleteFunc(m.Voters(), archivevoter.Is) }
 
-// ArchiveVoter returns the ID of the archive voter, or "" if the archive does not vote.
+// ArchiveVoter returns the Raft ID under which the archive votes in a two-host cluster, or "" if the archive
+// does not vote.
 func (m *Member) ArchiveVoter() string {
 	voters := m.Raft.Voters()
 	if i := slices.IndexFunc(voters, archivevoter.Is); i >= 0 {
@@ -37,16 +38,17 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped reports whether a quorum-loss recovery excluded the given node, and the local state does not show
-// that it has rejoined. Such a node could still be the leader of the old cluster and make this node its
-// follower; see rejectsRaft.
+// Dropped reports whether this node's state lists the given node as excluded by a quorum-loss recovery ("lsnode
+// recover"). A node leaves that list when it rejoins. Until then it may still be the Raft leader of the old
+// cluster, and this node must not follow it.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped
 }
 
-// Confirm records epochs that the cluster is known to have reached, as observed after this process started.
-// [Member.Current] reports the local state as up to date once it has reached them.
+// Confirm tells this node how far the cluster's epochs have advanced. The caller must have learned the epochs
+// since this process started, for example from the Raft leader. [Member.Current] treats the local state as
+// outdated until it reaches those epochs.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -54,9 +56,11 @@ func (m *Member) Confirm(r Progress) {
 	m.changed.Notify()
 }
 
-// Current returns the replicated state, and reports whether it is up to date, meaning that it has reached the
-// epochs passed to [Member.Confirm]. Until then Raft may still be replaying its log. The history of primaries
-// is then incomplete, which would make this node's newest transactions appear diverged.
+// Current returns this node's copy of the replicated state, and reports whether the copy is up to date. It is
+// up to date once [Member.Confirm] has supplied the cluster's epochs and the copy has reached them.
+//
+// Until then Raft may still be replaying its log, so the state may lack the latest primaries. Their
+// transactions would then be mistaken for ones that a failover discarded.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed
@@ -65,7 +69,7 @@ func (m *Member) Current() (*state.State, bool) {
 	return s, least != nil && s.Epoch >= least.Epoch && s.Primary.Epoch >= least.Primary
 }
 
-// VotersBut returns the IDs of the voters among members, except id.
+// VotersBut returns the IDs of the given members that are voters, omitting the member with the given ID.
 func VotersBut(members []consensus.Member, id string) []string {
 	var out []string
 	for _, other := range members {
@@ -76,8 +80,9 @@ func VotersBut(members []consensus.Member, id string) []string {
 	return out
 }
 
-// Progress summarizes how far the leader's state has advanced.
+// Progress holds the epochs that the Raft leader's state has reached. A node compares them with its own state
+// to see whether it has caught up.
 type Progress struct {
-	Epoch   uint64 `json:"epoch"`   // the epoch counter
+	Epoch   uint64 `json:"epoch"`   // the highest epoch that was assigned to a candidate or skipped
 	Primary uint64 `json:"primary"` // epoch of the newest primary
 }

@@ -10,23 +10,23 @@ import (
 )
 
 const (
-	// methodRecovered returns the epoch of the last quorum-loss recovery in the receiver's state, or zero if
-	// there was none.
+	// methodRecovered is the RPC method that asks a node for the epoch of the last quorum-loss recovery that it
+	// knows of. The response is zero if there was none.
 	methodRecovered = "cluster.recovered"
-	// rejoinCheckTimeout limits the request that asks an excluded node whether it has rejoined. After a
-	// timeout, that node's next Raft connection triggers a new request.
+	// rejoinCheckTimeout limits the request that asks a node whether it has rejoined after a quorum-loss
+	// recovery excluded it. After a timeout, that node's next Raft connection triggers a new request.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
-// rejoined tracks nodes that a quorum-loss recovery dropped and that have since rejoined, before this node's
-// own state shows it.
+// rejoined tracks nodes that have rejoined the cluster after a quorum-loss recovery excluded them. This node
+// normally rejects Raft connections from excluded nodes, and must stop doing so once they have rejoined.
 //
-// A node that is new, or was down at the time, still lists a rejoined node as dropped. If the rejoined node
-// is Raft's leader, only it can send the log entry that corrects the list. Rejecting its connections would
-// then stall this node permanently.
+// The replicated state is not enough for that. If this node is new or was down, its state can still list a
+// rejoined node as excluded. If the rejoined node is the Raft leader, only it can send the log entry that
+// corrects the list. Rejecting its connections would then stall this node permanently.
 type rejoined struct {
-	recovery sync.Map // node ID → epoch of the recovery that the node reported
-	checking sync.Map // IDs of the nodes with a request in flight
+	recovery sync.Map // node ID → epoch of the last quorum-loss recovery that the node knows of
+	checking sync.Map // IDs of the nodes that are being asked whether they have rejoined
 }
 
 func (m *Member) registerRecovered() {
@@ -34,9 +34,11 @@ func (m *Member) registerRecovered() {
 		Method(func(context.Context, string, Empty) (uint64, error) { return m.State().Recovered, nil }))
 }
 
-// rejectsRaft reports whether to reject a node's Raft connection. It does so if a quorum-loss recovery
-// excluded the node, unless the node is known to have joined the recovered cluster. It does not block: it
-// asks a rejected node in the background whether it has joined.
+// rejectsRaft reports whether to reject a node's Raft connection because a quorum-loss recovery excluded the
+// node. A node that is known to have rejoined is accepted.
+//
+// rejectsRaft does not block. When it rejects a node, it asks that node in the background, by RPC, whether it
+// has rejoined. A later connection can then succeed.
 func (m *Member) rejectsRaft(id string) bool {
 	s := m.State()
 	node, dropped := s.Dropped[id]
@@ -49,8 +51,9 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined asks a node for the epoch of its last quorum-loss recovery, and stores the response for
-// rejectsRaft. The node has rejoined if that epoch equals this node's.
+// checkRejoined finds out whether a node has rejoined after a quorum-loss recovery excluded it. It asks the
+// node for the epoch of the last recovery that the node knows of, and caches the response. An excluded node's
+// state includes the recovery only after it rejoins, so an epoch equal to this node's proves that it has.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

@@ -15,16 +15,18 @@ type Timing struct {
 	Raft time.Duration
 	// Archive sets the lease durations and timeouts that apply when the archive is a voter.
 	Archive archivevoter.Timing
-	// Auto makes the node follow the cluster's timing level. At levels above [lease.LevelLAN], the level
-	// replaces all values except Archive. If Auto is false, the values are fixed.
+	// Auto makes the node follow the cluster's timing level (lan, medium or wan), which adapts to network
+	// delays. The lan level uses the lease and Raft timeouts in this struct, and the slower levels replace
+	// them. If Auto is false, the timeouts are fixed.
 	Auto bool
 }
 
-// Level returns the highest timing level whose lease is no longer than t.Lease, or the lowest level if
-// there is none.
+// Level returns the timing level (lan, medium or wan) that corresponds to t. It picks the slowest level whose
+// lease duration is at most t.Lease, or lan if there is none.
 func (t Timing) Level() lease.Level { return lease.LevelOf(t.Lease) }
 
-// At returns the timing that a node configured with t uses while the cluster is at the given level.
+// At returns the timing that a node configured with t uses while the cluster is at the given timing level (lan,
+// medium or wan).
 func (t Timing) At(level lease.Level) Timing {
 	if !t.Auto || level <= lease.LevelLAN {
 		return t
@@ -36,7 +38,8 @@ func (t Timing) At(level lease.Level) Timing {
 	return t
 }
 
-// TimingAuto starts with the values of [TimingLAN] and adapts them, up to those of [TimingWAN].
+// TimingAuto returns a timing that starts with the values of [TimingLAN] and adapts to network delays, up to
+// the values of [TimingWAN].
 func TimingAuto() Timing {
 	t := TimingLAN()
 	t.Auto = true
@@ -72,8 +75,10 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
-// StartTogether is the time allowed for the other nodes to start, counted from this node's own start. A
-// candidate waits that long for the last primary, which may be the only node with the newest commits after a
-// full shutdown. It does not wait if it has heard from that primary since it started. If the quorum depends
-// on a witness, the wait has no limit.
+// StartTogether is the time allowed for the other nodes to start, counted from this node's own start. For
+// example, a candidate that has not heard from the last primary waits up to that long for it. After a full
+// shutdown, that primary may be the only node with the newest commits.
+//
+// The candidate waits without a limit if it needs a witness for its quorum. A witness stores no data, so that
+// quorum may lack the newest commits.
 const StartTogether = 5 * time.Second

@@ -15,7 +15,8 @@ func At(nodeID, hostport string) string {
 	return nodeID + "@" + hostport
 }
 
-// SplitAddress is the inverse of [At].
+// SplitAddress splits "ID@host:port" into the node ID and "host:port". The ID is empty if the address has none.
+// It is the inverse of [At].
 func SplitAddress(address string) (nodeID, hostport string, err error) {
 	hostport = address
 	if id, rest, ok := strings.Cut(address, "@"); ok {

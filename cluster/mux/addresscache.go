@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// headStart is how long Dial tries only the address that its caller passed, before it also tries the node's
-// cached addresses. Dial does not wait for the first attempt to fail, because a lookup at a dead DNS server
-// can take many seconds.
+// headStart is how long Dial waits on the address that its caller passed, before it also tries the node's
+// cached addresses. Dial tries them earlier if that address fails. It cannot rely on such a failure, because a
+// lookup at a dead DNS server can take many seconds.
 const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps
@@ -27,7 +27,7 @@ type addressCache struct {
 
 	mu       sync.Mutex
 	outbound map[string]string // by node ID: the IP:port last dialed successfully; guarded by mu
-	inbound  map[string]string // by node ID: the IP it last connected from; guarded by mu
+	inbound  map[string]string // by node ID: the IP from which the node last connected; guarded by mu
 }
 
 // addressFileVersion is the version of the cache file's format.
@@ -70,7 +70,7 @@ func (w *addressCache) record(c *Conn) {
 	defer w.mu.Unlock()
 	at, known := c.tcp.RemoteAddr().String(), w.outbound
 	if !c.dialled {
-		at, _, _ = net.SplitHostPort(at) // a TCP address always has a port
+		at, _, _ = net.SplitHostPort(at) // ignore the error: a TCP address always has a port
 		known = w.inbound
 	}
 	if known[c.peer] != at {

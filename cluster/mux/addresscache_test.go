@@ -34,7 +34,8 @@ func TestFoundWhereItWas(t *testing.T) {
 			t.Errorf("%s: %q, want %q", address, got, want)
 		}
 	}
-	// A node that has connected to us is tried at its source IP, with the port of the given address.
+	// Node a has connected to b, so b knows a's source IP. When dialing a at 127.0.0.2 fails, b tries that
+	// source IP with the same port.
 	if got := greet(t, nodes["b"], mux.At("a", net.JoinHostPort("127.0.0.2", strconv.Itoa(a.Addr().Port)))); got != "hello b, says a" {
 		t.Errorf("a at another address of its host: %q", got)
 	}

@@ -25,7 +25,7 @@ type batchConn struct {
 	err      error            // error from flushing buffered data; fails all later writes
 }
 
-// batchBuffers pools the buffers, because most connections are idle most of the time.
+// batchBuffers pools write buffers, so that idle connections do not each hold one.
 var batchBuffers = sync.Pool{New: func() any { return new([batchSize]byte) }}
 
 // Write implements net.Conn. It reports buffered bytes as written.

@@ -17,8 +17,8 @@ type Listener struct {
 
 var _ net.Listener = (*Listener)(nil)
 
-// Listener registers and returns a listener as the handler for a protocol. Incoming connections wait until
-// they are accepted.
+// Listener returns a listener for the incoming connections of the given ALPN protocol, replacing any handler
+// for that protocol. Incoming connections wait until they are accepted.
 func (m *Mux) Listener(alpn string) *Listener {
 	l := &Listener{mux: m, alpn: alpn, conns: make(chan *Conn), done: make(chan struct{})}
 	m.Handle(alpn, l.offer)

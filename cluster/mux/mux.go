@@ -79,7 +79,7 @@ type Mux struct {
 
 	mu       sync.Mutex
 	handlers map[string]Handler // by ALPN; guarded by mu
-	conns    map[*Conn]struct{} // all open connections, accepted or dialed; guarded by mu
+	conns    map[*Conn]struct{} // open connections that have completed the handshake; guarded by mu
 	closed   bool               // guarded by mu
 }
 
@@ -132,8 +132,7 @@ func (m *Mux) Handle(alpn string, h Handler) {
 	m.handlers[alpn] = h
 }
 
-// Close stops listening, closes all connections, accepted and dialled, and
-// waits for all handlers.
+// Close stops listening, closes all incoming and outgoing connections, and waits for the handlers to return.
 func (m *Mux) Close() error {
 	m.mu.Lock()
 	m.closed = true
@@ -144,7 +143,8 @@ func (m *Mux) Close() error {
 	err := errors.Join(m.tcp.Close(), m.udp.Close())
 	m.pending.closeAll()
 	for _, c := range conns {
-		_ = c.Close() // ignore the error: each protocol handles lost data itself
+		// Ignore the error. The code that uses a connection must handle losing it at any time.
+		_ = c.Close()
 	}
 	m.wg.Wait()
 	if errors.Is(err, net.ErrClosed) {

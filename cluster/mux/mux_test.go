@@ -83,8 +83,8 @@ func TestPeersKnowEachOther(t *testing.T) {
 	}
 }
 
-// TestStrangers checks that a client without the token or without a known protocol receives no data and
-// does not affect other clients.
+// TestStrangers checks that a client without the token or without a known protocol receives no application data
+// and does not affect other clients.
 func TestStrangers(t *testing.T) {
 	token := secure.NewToken()
 	server, friend := listen(t, token, "server", nil), listen(t, token, "friend", nil)
@@ -141,7 +141,7 @@ func TestStrangers(t *testing.T) {
 		_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: lsnode\r\n\r\n")
 		_ = conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 		text, _ := io.ReadAll(conn)
-		if len(text) > 16 { // a TLS alert record is 7 bytes long
+		if len(text) > 16 { // allow for a TLS alert, which is 7 bytes long
 			t.Errorf("got %q", text)
 		}
 		if got, want := greet(t, friend, address), "hello friend, says server"; got != want {
@@ -184,8 +184,9 @@ func TestIdleStrangersDoNotBlock(t *testing.T) {
 	expectClosed(t, oldest)
 }
 
-// TestIdleStrangersAreDropped checks that an idle connection is dropped after HandshakeTimeout even if no
-// other client connects. An older connection to a server with a longer timeout stays open.
+// TestIdleStrangersAreDropped checks that a server drops an idle connection after HandshakeTimeout, even if no
+// other client connects. As a control, a second server with a one-hour timeout must keep its idle connection
+// open.
 func TestIdleStrangersAreDropped(t *testing.T) {
 	after := func(d time.Duration) net.Conn {
 		return idle(t, listen(t, secure.NewToken(), "server", func(c *mux.Config) { c.HandshakeTimeout = d }))
@@ -338,7 +339,8 @@ func TestRandomBytes(t *testing.T) {
 		if err == nil {
 			t.Errorf("%d: all of it was taken", i)
 		}
-		if answer, _ := io.ReadAll(conn); len(answer) > 16 { // a TLS alert record is 7 bytes long
+		// Allow for a TLS alert, which is 7 bytes long.
+		if answer, _ := io.ReadAll(conn); len(answer) > 16 {
 			t.Errorf("%d: after %d bytes it was answered with %q", i, sent, answer)
 		}
 		_ = conn.Close()
@@ -359,7 +361,8 @@ func TestUnknownProtocol(t *testing.T) {
 	server, client := listen(t, token, "server", nil), listen(t, token, "client", nil)
 	serveEcho(server)
 	conn, err := client.Dial(t.Context(), server.Addr().String(), "lsnode-echo/2")
-	if err == nil { // in TLS 1.3 the client may finish its handshake before the server rejects it
+	// Dial should have failed. If it did not, log whether the server rejects the connection afterwards.
+	if err == nil {
 		_, err = conn.Read(make([]byte, 1))
 		t.Logf("refused after the handshake: %v", err)
 	}

@@ -26,7 +26,7 @@ func (p *pending) add(conn net.Conn) (done func()) {
 	if p.conns.Len() >= p.limit {
 		oldest := p.conns.Front()
 		p.conns.Remove(oldest)
-		_ = oldest.Value.(net.Conn).Close() // makes its handshake fail
+		_ = oldest.Value.(net.Conn).Close() // makes the oldest connection's handshake fail
 	}
 	element := p.conns.PushBack(conn)
 	return func() {

@@ -2,8 +2,8 @@ package mux
 
 import "slices"
 
-// Outdated counts, by protocol, the open connections that this node dialed with a token other than its
-// current one. It does not close them; their owners are expected to replace them.
+// Outdated counts, by protocol, the open connections that this node dialed with a cluster token other than its
+// current one. Such connections remain after a token rotation. Outdated does not close them.
 func (m *Mux) Outdated() map[string]int {
 	counts := map[string]int{}
 	for _, c := range m.outdated() {
@@ -22,12 +22,13 @@ func (m *Mux) CloseOutdated(protocols ...string) {
 	}
 }
 
-// CloseUnaccepted closes every connection, accepted or dialed, whose token is no longer accepted, and
-// returns their number. Handshakes in progress with such a token fail.
+// CloseUnaccepted closes every incoming or outgoing connection whose cluster token is no longer in this node's
+// keyring. It returns the number of closed connections. Handshakes in progress with such a token fail.
 func (m *Mux) CloseUnaccepted() (closed int) {
 	all := m.filterConns(func(c *Conn) bool { return !m.config.Keyring.Accepts(c.keyID) })
 	for _, c := range all {
-		_ = c.Close() // ignore the error: each protocol handles lost data itself
+		// Ignore the error. The code that uses a connection must handle losing it at any time.
+		_ = c.Close()
 	}
 	return len(all)
 }

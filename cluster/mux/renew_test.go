@@ -33,7 +33,8 @@ func echoes(conn *mux.Conn) bool {
 	return err == nil
 }
 
-// A connection survives a token rotation until the token that it was opened with is no longer accepted.
+// A connection survives a token rotation. CloseUnaccepted closes it once the token that it was opened with has
+// left the keyring.
 func TestConnectionsOutliveTheChange(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	a, ringA := listenWithKeyring(t, "a", old)

@@ -7,17 +7,19 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// delays measures how much later than planned a quorum renews the lease.
+// delays measures how late the renewals of the primary's lease are, compared with the renewal interval.
 type delays struct {
-	deadline time.Duration // the newest lease deadline; zero if there is none or the node is the sole voter
+	deadline time.Duration // the latest lease deadline; zero before the first one and for a sole voter
 	timing   lease.Timing  // the lease timing with which the deadline was granted
-	slow     time.Duration // the longest delay in the latest series of slow renewals
-	slowAt   time.Duration // when the last slow renewal completed
+	// slow is the longest delay among recent slow renewals of the lease. It starts over when more than one
+	// lease duration passes between two slow renewals.
+	slow   time.Duration
+	slowAt time.Duration // when the last slow renewal completed
 }
 
-// pending returns how overdue the next renewal is. It returns false if there is no lease deadline, or if
-// the timing has changed since the deadline was granted. The renewal interval has then changed too, so the
-// delay cannot be computed.
+// pending returns how overdue the next lease renewal is. It returns false if there is no lease deadline. It
+// also returns false if the lease settings have changed since the last renewal, because the delay cannot be
+// computed across such a change.
 func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration, bool) {
 	if d.deadline == 0 || d.timing != current {
 		return 0, false
@@ -26,8 +28,8 @@ func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration
 	return max(now-sent-current.Renewal, 0), true
 }
 
-// recent returns the longest delay in the latest series of slow renewals, or zero if the last of them was
-// more than one lease duration ago.
+// recent returns the longest delay among the recent slow renewals of the lease. It returns zero if no renewal
+// was slow within the last lease duration.
 func (d *delays) recent(now time.Duration) time.Duration {
 	if now-d.slowAt > d.timing.Lease {
 		return 0
@@ -35,12 +37,15 @@ func (d *delays) recent(now time.Duration) time.Duration {
 	return d.slow
 }
 
-// measureLocked records a new lease deadline. If a renewal has extended the lease and its delay can be
-// measured, it passes the delay to the Delayed callback.
+// measureLocked records a new lease deadline and measures how late the renewal that extended the lease was. It
+// passes that delay to the Delayed callback. It measures nothing for the first deadline or right after the
+// lease settings have changed.
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {
-	case 0: // The lease has ended. Keep the previous deadline, from which Stall computes the delay.
+	// The lease has ended. Keep its last deadline, so that Stall can still compute how overdue the next renewal
+	// is.
+	case 0:
 		return
 	case lease.Forever:
 		*d = delays{}
@@ -57,9 +62,12 @@ func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d.deadline, d.timing = deadline, timing
 }
 
-// Stall reports whether lease renewals are slow now or were slow within the last lease duration, and returns
-// their delay. It reports false if the timing has changed since the last renewal. The caller uses it at the
-// end of a term, to decide whether late renewals caused the loss of the primary role.
+// Stall reports whether lease renewals are slow now or were slow within the last lease duration. It also
+// returns how late they were. The primary calls it at the end of its term, to find out whether late renewals
+// cost it the role.
+//
+// Stall reports false if the lease settings have changed since the last renewal, because the delay cannot be
+// computed across such a change.
 func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

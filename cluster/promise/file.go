@@ -14,23 +14,27 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// promiseFile, in the data directory, holds the highest epoch of any candidate to which this node has
-// agreed to report its positions. The epoch must be durable before the response is sent, so every failover
-// waits for the write. To make that fast, the file has two fixed-length lines, and the one with the lower
-// epoch is overwritten in place. A torn write leaves the other line intact.
+// promiseFile is the file in the data directory that holds the highest candidate epoch that this node has
+// accepted. The node has promised to reject all primaries with a lower epoch.
 //
-// Both lines also hold the longest lease duration that this node may grant. That value rarely changes, and
-// then the whole file is replaced.
+// The epoch must be durable before the node responds to the candidate, so every failover waits for the write.
+// To make that fast, the file has two fixed-length lines, and the one with the lower epoch is overwritten in
+// place. A torn write leaves the other line intact.
+//
+// Both lines can also hold the longest lease duration that this node may grant. That duration rarely changes.
+// When it does, the whole file is replaced.
 const (
 	promiseFile    = "promise.json"
 	promiseVersion = 2 // version 1 was a single object without a checksum
-	// raisedVersion marks a file whose stored maximum lease exceeds the configured lease. An older binary would
-	// wait only for the configured lease after a restart, so it must refuse the file.
+	// raisedVersion is the file format version used when this node may grant longer leases than it is
+	// configured for. A restarted node must let its earlier grants expire before it supports a candidate. An
+	// older binary would wait only for the configured duration, so this version makes it refuse the file.
 	raisedVersion = 3
 	promiseLine   = 128
 )
 
-// promise is one line of promiseFile.
+// promise is one of the two JSON lines in promise.json. It stores a candidate epoch that this node has accepted
+// and, optionally, the longest lease that the node may grant.
 type promise struct {
 	Version int    `json:"version"`
 	Epoch   uint64 `json:"epoch"`
@@ -40,8 +44,8 @@ type promise struct {
 	LeaseSum uint32        `json:"leaseSum,omitempty"` // CRC-32 of the lease's decimal digits
 }
 
-// record is the stored maximum of the lease duration that this node may grant. The zero value means that
-// none is stored.
+// record is the longest lease duration that this node may grant, as stored on disk. The zero value means that
+// no duration is stored.
 type record struct {
 	lease  time.Duration
 	raised bool // whether the stored duration exceeds the configured lease duration
@@ -60,17 +64,19 @@ func newPromise(epoch uint64, r record) promise {
 
 func (p promise) record() record { return record{lease: p.Lease, raised: p.Version == raisedVersion} }
 
-// promises is the in-memory state of promiseFile. It is not safe for concurrent use.
+// promises is the in-memory state of promise.json, the file that stores the highest candidate epoch that this
+// node has accepted. It is not safe for concurrent use.
 type promises struct {
 	path   string
-	lines  [2]uint64 // the epoch in each line
+	lines  [2]uint64 // the epoch stored in each of the file's two lines
 	record record
-	// needsRewrite is set if the two lines may hold different lease durations. That happens after a failed write,
-	// or after a write by an older binary.
+	// needsRewrite is set if the two lines of promise.json may disagree on the longest lease that this node may
+	// grant. That can happen after a failed write, or after a write by an older binary.
 	needsRewrite bool
 }
 
-// openPromises reads promiseFile. A missing file means that nothing was promised.
+// openPromises reads promise.json from the data directory. A missing file means that this node has not accepted
+// any candidate's epoch yet.
 func openPromises(dataDir string) (*promises, error) {
 	p := &promises{path: filepath.Join(dataDir, promiseFile)}
 	text, err := os.ReadFile(p.path)
@@ -137,8 +143,8 @@ func (p *promises) storeEpoch(epoch uint64) error {
 	return nil
 }
 
-// setRecord durably stores the maximum lease duration, unless the file already has it. After an error the
-// file holds either the old or the new value.
+// setRecord durably stores the longest lease that this node may grant in promise.json. It skips the write if
+// the value is already stored. After an error the file holds either the old or the new value.
 func (p *promises) setRecord(r record) error {
 	if r == p.record && !p.needsRewrite {
 		return nil

@@ -20,37 +20,48 @@ import (
 // not renew the lease in time.
 var ErrLeaseLost = errors.New("the lease was not renewed by a majority of voters in time")
 
-// Keeper maintains a primary's lease in one epoch. It sends renewals to every member that is or may become a
-// voter, so that a new voter's grant counts immediately. Its methods are safe for concurrent use.
+// Keeper maintains a primary's lease in one epoch. It sends renewals to nonvoting nodes as well as voters, so
+// that a node's grant counts as soon as the node becomes a voter. Its methods are safe for concurrent use.
 type Keeper struct {
-	epoch   uint64
-	self    string
-	began   time.Duration
-	timing  func() lease.Timing // returns the lease timing that is in force now
-	logger  *slog.Logger
-	renew   RenewFunc
-	changed notify.Notifier // notified when the deadline or the members change
-	// Publish, if set, is called with locks held whenever the lease's deadline changes. For a sole voter the
-	// deadline is [lease.Forever], even after its term has ended. Set it before the first call to SetMembers.
+	epoch  uint64
+	self   string
+	began  time.Duration
+	timing func() lease.Timing // returns the lease timing that is in force now
+	logger *slog.Logger
+	renew  RenewFunc
+	// changed is notified when a renewal moves the lease deadline, and by calls such as SetMembers and Resign.
+	// A change of Raft's voters alone does not notify it.
+	changed notify.Notifier
+	// Publish, if set, is called with locks held whenever the lease's deadline changes. Set it before the first
+	// call to SetMembers.
+	//
+	// For a sole voter the deadline is [lease.Forever], even after its term has ended. No other node can become
+	// primary, so its databases may stay writable.
 	Publish func(epoch uint64, deadline time.Duration)
 	// PublishTiming is like Publish, but also receives the lease duration and margin from which the deadline
 	// was computed.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed, if set, receives how much later than planned a renewal extended the lease. It is not called for
-	// the first deadline, for a sole voter, or right after a change of timing level. It is called with locks
-	// held. Set it before the first call to SetMembers.
+	// Delayed, if set, is called when a renewal extends the lease, and receives how late that renewal was. It
+	// is not called for a sole voter, for the initial grant, or right after the lease settings have changed. It
+	// is called with locks held. Set it before the first call to SetMembers.
 	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
 	// voters returns the voters of the newest Raft configuration, committed or not. Its second result is false
-	// once that configuration may come from a later Raft leader. Guarded by mu.
-	voters         func() ([]string, bool)
-	members        []string      // guarded by mu
-	unheardSince   time.Duration // last contact with another voting host before the first renewal; guarded by mu
-	archiveIgnored bool          // set by Strike: the archive voter's grants no longer count; guarded by mu
+	// once Raft has moved to a new term, because the configuration may then come from another leader. Guarded
+	// by mu.
+	voters  func() ([]string, bool)
+	members []string // IDs of the nodes that receive lease renewals; guarded by mu
+	// unheardSince is when another voting node last responded, as of the start of this term. HeardOther returns
+	// it until such a node grants a lease renewal. Guarded by mu.
+	unheardSince time.Duration
+	// archiveIgnored is set while lease grants from the archive, the third voter of a two-host cluster, must
+	// not count toward the quorum. Guarded by mu.
+	archiveIgnored bool
 
-	// The last published deadline, and whether there is one. Guarded by mu.
+	// published is the lease deadline that was last reported to the Publish callbacks. It is valid if
+	// hasPublished is set. Both are guarded by mu.
 	published    time.Duration
 	hasPublished bool
 	delays       delays
@@ -70,8 +81,8 @@ func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logg
 		})
 }
 
-// NewAdaptiveKeeper is like [NewKeeper] for a timing that may change between renewals. The timing function
-// is called with locks held.
+// NewAdaptiveKeeper is like [NewKeeper], but the lease settings may change between renewals. The timing
+// function returns the current settings. It may be called with locks held.
 func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, logger *slog.Logger,
 	renew RenewFunc) *Keeper {
 	return &Keeper{
@@ -81,18 +92,19 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers sets the members to renew with, and the voters function, which returns the current voters. Once
-// that function returns false, the lease ends permanently.
+// SetMembers sets the nodes that receive lease renewals, and the function that supplies the current Raft
+// voters. That function's second result reports whether the list belongs to this primary's Raft term. Once it
+// is false, the lease ends permanently.
 //
 // The function is called on every lease check, because the Raft configuration can change long before or after
-// the call that requested the change returns. Stale voters would be unsafe: a quorum from two changes ago
-// need not overlap the current one.
+// the call that requested the change returns. Stale voters would be unsafe: a quorum from two changes ago need
+// not overlap the current one.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
 }
 
-// change calls the given function with mu held, publishes the deadline if it changed, and wakes the
-// waiters.
+// change calls the given function with mu held. It then reports any new lease deadline to the Publish
+// callbacks, and wakes the goroutines that wait for a change.
 func (k *Keeper) change(do func()) {
 	k.mu.Lock()
 	do()
@@ -134,7 +146,9 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	granted := k.timing() // the timing last granted; a member that grants a shorter lease is renewed more often
+	// granted holds the settings of the lease that this node last granted. If that lease is shorter than
+	// requested, the loop sends renewals more often.
+	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
 		call, cancel := context.WithTimeout(ctx, asked.Lease)
@@ -156,8 +170,8 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	}
 }
 
-// pace returns the interval between renewals and between lease checks. It is doubled for a sole voter,
-// whose lease does not expire.
+// pace returns how long to wait before the next lease renewal or lease check. That is the given renewal
+// interval, doubled for a sole voter because its lease does not expire.
 func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -178,9 +192,9 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 	}
 }
 
-// HeardOther returns when another voting host was last heard from, on the lease clock. That is the send time
-// of the newest renewal that such a host has granted. Before the first grant, it is the Keeper's creation
-// time minus the duration recorded by [Keeper.Unheard].
+// HeardOther returns when this primary last heard from another voting node, on CLOCK_BOOTTIME. That is the send
+// time of the newest lease renewal that such a node has granted. Before the first grant, it returns the
+// Keeper's creation time, which [Keeper.Unheard] can move back.
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -193,16 +207,17 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// Unheard records how long the other voting hosts had been unresponsive before the first renewal. At most
-// one lease duration is counted.
+// Unheard records how long the other voting nodes had already been unresponsive when this primary's term began.
+// It moves the initial result of [Keeper.HeardOther] back by that time, but by at most one lease duration.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised returns a callback that records until when the archive voter has granted the lease. These
-// grants count toward the quorum until Strike is called.
+// ArchivePromised starts counting lease grants from the archive, which is the third voter of a two-host
+// cluster. Call the returned function with the expiry time of each grant. The grants count toward the quorum
+// until [Keeper.Strike] withdraws them.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -216,8 +231,9 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike stops counting the archive voter's grant toward the lease, and publishes the resulting deadline.
-// Call it before removing this primary's lease from the voter's record in the archive.
+// Strike stops counting lease grants from the archive, which is the third voter of a two-host cluster. This can
+// shorten or end the lease immediately. Call it before removing this primary's lease from the archive, because
+// the archive may then vote for another node.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
@@ -225,14 +241,15 @@ func (k *Keeper) Strike(id string) {
 	})
 }
 
-// Fresh reports whether the lease that a member last granted is still valid.
+// Fresh reports whether the given node has granted this primary a lease that is still valid.
 func (k *Keeper) Fresh(node string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.holder.Fresh(node, clock.Now())
 }
 
-// AwaitFresh blocks until [Keeper.Fresh] is true for a member. It returns ctx's error if ctx is done first.
+// AwaitFresh blocks until the given node has granted this primary a lease that is still valid. It returns ctx's
+// error if ctx is done first.
 func (k *Keeper) AwaitFresh(ctx context.Context, node string) error {
 	return k.await(ctx, func() bool { return k.Fresh(node) })
 }
@@ -270,8 +287,8 @@ func (k *Keeper) Until() time.Duration {
 	return k.untilLocked()
 }
 
-// untilLocked refreshes the voters and returns the lease's deadline. It publishes the deadline if it has
-// changed.
+// untilLocked returns the lease's deadline, computed from the current Raft voters. If the deadline has changed,
+// it calls the Publish and PublishTiming callbacks.
 func (k *Keeper) untilLocked() time.Duration {
 	if k.voters != nil {
 		if voters, ok := k.voters(); ok {
@@ -342,10 +359,10 @@ type Lease struct {
 func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 
 // Until returns when the lease expires unless it is renewed, as a time that can be compared with time.Now.
-// For a sole voter it is far in the future.
+// While a sole voter holds the lease, the time is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
 
-// Deadline is [Lease.Until] on CLOCK_BOOTTIME, which all processes of a host share. It is zero before a
-// quorum has granted the lease, and once the lease has ended permanently. Until that end, it is the largest
-// Duration for a sole voter.
+// Deadline returns when the lease expires on CLOCK_BOOTTIME, which all processes of a host share. It returns
+// zero before a quorum has granted the lease and after the lease has ended permanently. While a sole voter
+// holds the lease, it returns the largest Duration.
 func (l Lease) Deadline() time.Duration { return l.keeper.Until() }

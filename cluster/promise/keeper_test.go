@@ -53,9 +53,9 @@ func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	}
 }
 
-// The lease ends permanently as soon as the Raft configuration may come from a later leader, even if a quorum
-// keeps granting renewals. That quorum is not trustworthy, because it could include a node that became a
-// voter only under the later leader.
+// A primary's lease ends permanently as soon as Raft moves to a new term, even if a quorum keeps granting
+// renewals. The list of voters may then come from a newer leader. A quorum of that list proves nothing, because
+// it could include a node that the newer leader added.
 func TestLeaseEndsWithItsTerm(t *testing.T) {
 	var past atomic.Bool
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)

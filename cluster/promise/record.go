@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// recordInterval is how often a voter checks whether its stored maximum lease can be lowered, and retries a
-// failed write.
+// recordInterval is how often a voter updates the value on disk that limits the length of the leases it grants.
+// The periodic update lowers a limit that is no longer needed, and retries a failed write.
 const recordInterval = time.Second
 
 // Record returns the longest lease that this voter may promise now.
@@ -21,8 +21,11 @@ func (v *Voter) Record() time.Duration {
 	return v.core.Record()
 }
 
-// Limit returns the lease duration capped at the maximum that is stored on disk; see [lease.Voter.Limit].
-// It never waits for the disk: if the maximum is too low, [Voter.KeepRecord] raises it for a later renewal.
+// Limit returns how much of the requested lease duration this voter may grant. A grant must not exceed the
+// maximum stored on disk, because that is how long the voter waits for its grants to expire after a restart.
+//
+// Limit never waits for the disk. If the request exceeds the maximum, [Voter.KeepRecord] raises the maximum in
+// the background for later renewals.
 func (v *Voter) Limit(length time.Duration) time.Duration {
 	v.mu.Lock()
 	covered := v.core.Limit(clock.Now(), length)
@@ -33,14 +36,17 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord calls [Voter.StoreRecord] whenever the stored maximum lease may have to change, until ctx is
-// done. The floor function returns the lease duration of the node's current timing level.
+// KeepRecord maintains the value on disk that limits the length of the leases this voter grants, until ctx is
+// done. It updates that limit periodically, and immediately when a renewal requests a longer lease. The floor
+// function returns the lease duration that the node currently uses; the limit never falls below it.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			short = nil // Wait for the timer only. Otherwise every renewal would trigger another failing write.
+			// Retry the failed write only after recordInterval. Otherwise every request for a longer lease
+			// would trigger another failing write.
+			short = nil
 			if !failing {
 				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
 			}
@@ -55,8 +61,9 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 	}
 }
 
-// StoreRecord raises or lowers the stored maximum of the lease that this voter may grant, but not below
-// floor. After an error the voter grants at most the lower of the old and the new value.
+// StoreRecord updates the value on disk that limits the length of the leases this voter grants. The new limit
+// covers the floor argument, the configured lease, and every lease that was requested or granted and has not
+// expired. After an error, the lower of the old and the new limit applies.
 func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
@@ -65,8 +72,8 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// The lease is no longer than the shortest standard lease, so store no duration. A restarted voter
-		// waits at least this long with every standard timing setting.
+		// Store no duration. It would only tell a restarted voter how long to wait for its earlier grants to
+		// expire, and every built-in timing (lan, medium, wan) waits at least this long anyway.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

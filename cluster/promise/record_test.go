@@ -23,8 +23,8 @@ func openWith(t *testing.T, dir string, timing lease.Timing) *Voter {
 	return v
 }
 
-// linesOfVersion2 counts the lines of the promise file that have version 2. An older binary refuses a file
-// with any later version.
+// linesOfVersion2 returns how many lines of promise.json are in format version 2. That is the newest format
+// that older binaries can read.
 func linesOfVersion2(t *testing.T, dir string) int {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(dir, promiseFile))
@@ -45,7 +45,9 @@ func TestRecordSurvivesRestart(t *testing.T) {
 			if err := v.StoreRecord(wan.Lease); err != nil {
 				t.Fatal(err)
 			}
-			for _, epoch := range []uint64{7, 8} { // two writes, so that both lines of the promise file are overwritten
+			// Promise two epochs. The file has two lines that are overwritten alternately, so this rewrites
+			// both.
+			for _, epoch := range []uint64{7, 8} {
 				if err := v.Ask(t.Context(), epoch, 0, false); err != nil {
 					t.Fatal(err)
 				}

@@ -18,20 +18,24 @@ var ErrPromised = errors.New("a higher epoch has been promised")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
-	changed        notify.Notifier // notified when an epoch is fenced or this node's term ends
-	recordTooShort notify.Notifier // notified when a renewal requests more than the stored maximum lease
-	configured     time.Duration   // the configured lease duration
+	// changed is notified when a primary reports that it has stopped writing, or when this node's own term as
+	// primary ends. It wakes candidates' requests that are blocked in Ask.
+	changed notify.Notifier
+	// recordTooShort is notified when a primary requests a longer lease than the maximum stored on disk, so
+	// that KeepRecord raises that maximum.
+	recordTooShort notify.Notifier
+	configured     time.Duration // the configured lease duration
 
 	mu   sync.Mutex
 	core *lease.Voter // guarded by mu
 
-	saveMu sync.Mutex // held while the file is written; taken before mu
+	saveMu sync.Mutex // held while promise.json is written; acquired before mu
 	saved  *promises  // guarded by saveMu
 }
 
-// OpenVoter loads the promised epoch and the maximum lease duration from the data directory. The voter
-// makes candidates wait for that duration, counted from this call, because a lease that it granted before
-// the restart may still be valid.
+// OpenVoter loads the highest promised epoch and the maximum lease duration from the data directory. A lease
+// that the voter granted before the restart may still be valid. The voter therefore makes candidates wait for
+// the stored or the configured lease duration, whichever is longer, counted from this call.
 func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	saved, err := openPromises(dataDir)
 	if err != nil {

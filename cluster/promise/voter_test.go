@@ -66,8 +66,9 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 	}
 }
 
-// TestRequestIsHeld checks that Ask blocks until a granted lease has expired and, on a primary, until
-// Fenced is called.
+// TestRequestIsHeld checks that a voter delays its response to a candidate while an earlier primary may still
+// write. The voter first waits for a lease that it granted to expire. When the voter is primary itself, it
+// waits until its own databases are fenced.
 func TestRequestIsHeld(t *testing.T) {
 	v := open(t, t.TempDir())
 	began := clock.Now()

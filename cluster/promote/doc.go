@@ -1,15 +1,19 @@
-// Package promote decides what a candidate does with the positions that a quorum of voters has reported:
-// from which position each database continues, which nodes have it, and whether another node should be the
-// candidate instead. The decision is a pure function of its input.
+// Package promote decides how a candidate becomes primary, given the database positions that a quorum of voters
+// has reported. It chooses the target position from which each database continues, and lists the nodes that
+// have it. It also decides whether to hand the candidacy over to a better node. The decision is a pure function
+// of its input.
 //
 //	answers ──▶ positions on the timeline ──▶ most advanced per database ──▶ Target
 //	                                          └─▶ a better candidate exists ──▶ hand over
 //
+// The timeline is the cluster's history of commits, without those that earlier failovers discarded.
+//
 // Invariants:
-//   - Every position that was durable on a quorum before the responses is at or below the target, because
-//     the most advanced position in the responding quorum wins.
+//   - The target includes every commit that was durable on a quorum when the voters responded. Any two quorums
+//     overlap, and the most advanced reported position wins.
 //   - A position that is off the timeline is ignored, and an empty replica never wins over one with data.
-//   - Preferences (priority, declining promotion) affect only which node becomes primary, never the
-//     position. Priority causes a hand-over only between nodes that have everything.
-//   - A node whose disk is full hands over to any eligible node that has free space ([Merit]).
+//   - Preferences (priority, declining promotion) affect only which node becomes primary, never the position.
+//     Priority causes a hand-over only if both nodes are at the target of every database.
+//   - A node whose disk is full hands over to an eligible node that has free space ([Merit]). It does not hand
+//     back to the primary that has just chosen it.
 package promote

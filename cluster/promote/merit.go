@@ -24,6 +24,7 @@ func (m Merit) Compare(other Merit) int {
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.Priority, other.Priority))
 }
 
-// YieldsTo reports whether m's disk is full while the other node has free space. If that node is eligible,
-// m must not be promoted, even if an operator asks for it.
+// YieldsTo reports whether m's disk is full while the other node has free space. The other node is then the
+// better primary, regardless of priority or replication lag. If the other node is eligible, even an operator's
+// switchover to m is rejected.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

@@ -15,29 +15,31 @@ var ErrAbstain = errors.New("this node declines promotion and no other node can 
 // ErrNoMajority is returned if the responding voters are not a quorum or do not include this node.
 var ErrNoMajority = errors.New("no majority has responded")
 
-// Answer is a voter's response to a position request. The voter has promised to accept nothing more from a
-// lower epoch, so its positions cannot advance.
+// Answer is a voter's response to a candidate that asks for its database positions. The voter has promised to
+// reject all primaries with a lower epoch than the candidate's, so they cannot advance these positions.
 type Answer struct {
 	Node string `json:"node"`
-	// Positions holds the last durable position of each database, not counting diverged commits.
+	// Positions holds the last durable position of each database. It does not count commits that an earlier
+	// failover discarded.
 	Positions map[string]state.Position `json:"positions,omitempty"`
-	// the voter declines to be primary, or cannot be because it is a witness or the archive
+	// NoPromote is set if the voter declines to be primary, or cannot be primary because it is a witness or the
+	// archive.
 	NoPromote bool `json:"noPromote,omitempty"`
 	// Priority decides among equally up-to-date nodes. The higher value wins.
 	Priority int  `json:"priority,omitempty"`
 	Full     bool `json:"full,omitempty"` // a disk of the node is full
 }
 
-// Target is the position that a database must reach before the term starts.
+// Target is the position to which a candidate must advance a database before it becomes primary.
 type Target struct {
-	Position state.Position // zero if no node has any commit
-	// From lists the IDs of the nodes whose logs reach the position. This node comes first if it is one of
-	// them.
+	Position state.Position // zero if no responding voter has a usable commit
+	// From lists the IDs of the responding voters whose logs end at Position. This node comes first if it is
+	// one of them.
 	From []string
 }
 
-// Plan is the candidate's next step: hand over if HandOver is set, and otherwise advance the databases to
-// Targets.
+// Plan is a candidate's next step. If HandOver is set, the candidate transfers Raft leadership to that node.
+// Otherwise it brings each database up to its position in Targets and becomes primary.
 type Plan struct {
 	HandOver string // ID of the node that should be the candidate instead
 	Reason   string // the reason for the hand-over, for the log
@@ -51,11 +53,12 @@ type Input struct {
 	Databases []string // the registered databases
 	Line      state.Line
 	Answers   []Answer
-	// Chosen is true if the previous primary deliberately handed over to this node. Another node's higher
-	// priority is then no reason to hand over.
+	// Chosen is true if the previous primary picked this node as its successor in a switchover. This node then
+	// stays the candidate even if another node has a higher priority.
 	Chosen bool
-	// Former is the ID of the previous primary. If Chosen is true, a full disk is no reason to transfer
-	// leadership back to Former, which may be shutting down.
+	// Former is the ID of the previous primary. A candidate whose disk is full normally yields to a node with
+	// free space. After a switchover it does not yield to Former for that reason, because Former may be
+	// shutting down.
 	Former string
 	// Excluded lists the nodes that must not be chosen as the next candidate, for example because they failed
 	// to become primary after an earlier leadership transfer.
@@ -97,7 +100,8 @@ func (in Input) voterAnswers() []Answer {
 	return out
 }
 
-// position returns a node's position for a database, or zero if it is off the timeline.
+// position returns the position that a node reported for a database. It returns zero if an earlier failover
+// discarded the commit at that position.
 func (in Input) position(db string, a Answer) state.Position {
 	if p := a.Positions[db]; in.Line.OnLine(db, p) {
 		return p
@@ -138,9 +142,12 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// betterCandidate returns a node that should be the candidate instead and the reason, or empty strings. The
-// other node must normally be at every target position, or it might transfer leadership straight back. That
-// requirement is waived if this node declines promotion or its disk is full.
+// betterCandidate returns a node that should be the candidate instead of this node, and the reason. It returns
+// empty strings if there is none.
+//
+// The other node must normally have the newest commits of every database. A node that lacks some might find
+// this node the better candidate and transfer leadership straight back. That requirement is waived if this node
+// declines promotion or its disk is full.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}
@@ -175,7 +182,8 @@ func (in Input) betterCandidate(self Answer, answers []Answer, targets map[strin
 	return "", ""
 }
 
-// countBehind returns the number of databases for which a node is not at the target.
+// countBehind returns the number of databases for which a node would have to fetch commits before it could
+// become primary.
 func (in Input) countBehind(a Answer, targets map[string]Target) int {
 	n := 0
 	for db, t := range targets {
@@ -186,7 +194,8 @@ func (in Input) countBehind(a Answer, targets map[string]Target) int {
 	return n
 }
 
-// needsFullCopy reports whether a node has nothing of a database that another node has.
+// needsFullCopy reports whether a node would have to fetch a whole database, because it has no usable commit of
+// a database that another node has.
 func (in Input) needsFullCopy(a Answer, targets map[string]Target) bool {
 	for db, t := range targets {
 		if !t.Position.IsZero() && in.position(db, a).IsZero() {

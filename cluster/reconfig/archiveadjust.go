@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust takes the next step toward adding or removing the archive voter. The ready argument lists the
-// members that could become voters now. If done is true, the caller must not change the voters in this
-// round.
+// Adjust takes the next step toward adding or removing the archive as the third voter of a two-host cluster.
+// The primary calls it each time it reviews the set of voters. The ready argument lists the members that could
+// become voters now. If the done result is true, the caller must leave the voters alone until its next review.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -27,11 +27,13 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || allReachable:
 			return true, t.removeArchiveVoter(ctx, id)
 		}
-		// A host is unreachable, so the archive voter may be needed for a quorum and cannot be removed yet.
+		// A host is unreachable, so the archive's vote may be needed for a quorum. The archive must remain a
+		// voter for now.
 		return true, nil
 	}
-	// The replicated state can list an archive voter that is not in the Raft configuration, for example if an
-	// earlier primary was interrupted while removing it. Delete that voter if it is no longer wanted or usable.
+	// The archive is not a Raft voter, but the replicated state may still list it as one, for example after an
+	// interrupted removal. Delete that entry if archive voting is disabled, if the number of hosts that can
+	// vote is not two, or if this node cannot use the voter's state in the archive.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -54,14 +56,17 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// archiveRetryInterval is the minimum time between attempts to add the archive voter, and between checks
-// with the other host.
+// archiveRetryInterval is the minimum time between attempts to make the archive a voter. It also limits how
+// often the primary asks the second host whether that host can still use the archive as a voter.
 const archiveRetryInterval = 5 * time.Second
 
-// addArchiveVoter makes the second host a voter and then the archive. The two steps follow each other
-// directly, because two voters are less available than one. Before that, the other host rewrites the archive
-// voter's record, and this host reads the change back. This proves that both hosts use the same record and
-// not a copy.
+// addArchiveVoter makes the archive the third voter of a two-host cluster.
+//
+// It first creates the object in the archive that holds the voter's state. The other host rewrites that object,
+// and this host reads the change back. This proves that both hosts use the same object store.
+//
+// It then makes the other host a voter, if necessary, and adds the archive immediately afterwards, because two
+// voters are less available than one.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -98,13 +103,15 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	t.vote.muted.Store(true) // keep Raft from using the archive voter until the other host has the new configuration
+	// Keep Raft from contacting the archive during the change. The new Raft configuration can then commit only
+	// once the other host has stored it.
+	t.vote.muted.Store(true)
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")
 		defer t.voters.Expect(voters)()
-		// Both hosts must be caught up. Otherwise the lagging host and the still empty archive voter would form a
-		// quorum that lacks acknowledged commits.
+		// Before the archive becomes the third voter, wait until both hosts have every acknowledged commit. The
+		// new voter starts with no commits, so it and a lagging host would form a quorum that lacks some.
 		if err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.MajorityOf(voters) }); err != nil {
 			return err
 		}
@@ -128,7 +135,8 @@ func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (i
 	return ids
 }
 
-// removeArchiveVoter removes the archive voter from the Raft configuration, and then deletes it.
+// removeArchiveVoter ends the archive's role as a voter. It removes the voter from the Raft configuration and
+// from the replicated state, and then tries to delete the voter's data from the archive.
 func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -145,8 +153,8 @@ func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) erro
 	return t.deleteArchiveVoter(ctx, id)
 }
 
-// deleteArchiveVoter removes a former voter from the replicated state, and then tries to delete its record
-// from the archive.
+// deleteArchiveVoter cleans up after the archive has stopped being a Raft voter. It removes the voter from the
+// replicated state. It then tries to delete the objects in the archive that held the voter's state.
 func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) error {
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
 		return fmt.Errorf("remove the archive voter from the cluster state: %w", err)
@@ -159,9 +167,11 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the other host whether it has found the archive voter's record missing or
-// replaced. It asks at most once per archiveRetryInterval, and only if all hosts are reachable. It returns
-// false if it does not ask or gets no response.
+// otherHostLostRecord reports whether the second host of a two-host cluster can no longer use the archive as a
+// voter. That happens if the object that holds the voter's state is missing or was replaced.
+//
+// It asks that host at most once per archiveRetryInterval, and only while all hosts are reachable. Without a
+// response it returns false.
 func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
 	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false

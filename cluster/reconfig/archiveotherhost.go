@@ -7,19 +7,27 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherHostRequest asks the other host of a two-host cluster whether it can use the archive voter's record.
+// otherHostRequest is sent by the primary of a two-host cluster to the other host. It checks that the other
+// host can use the archive as the third voter.
 type otherHostRequest struct {
-	ID   string `json:"id,omitempty"`
-	Sign bool   `json:"sign,omitempty"` // the host must prove access by rewriting the archive voter's record
+	ID string `json:"id,omitempty"`
+	// Sign asks the receiver to prove its access to the archive, by rewriting the object that holds the
+	// archive's state as a voter.
+	Sign bool `json:"sign,omitempty"`
 }
 
 type otherHostResponse struct {
-	Lost bool   `json:"lost,omitempty"` // the archive voter's record is missing, replaced or not in this host's archive
-	Mark string `json:"mark,omitempty"` // ID of the host's write to the record, for the primary to verify
+	// Lost is set if the responding host cannot use the archive as a voter. The object that holds the voter's
+	// state is missing, was replaced, or is in a different archive.
+	Lost bool `json:"lost,omitempty"`
+	// Mark identifies the test write that the responding host made to the archive. The primary reads it back to
+	// verify that both hosts use the same archive.
+	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost handles the primary's request on the other host. It either rewrites the archive voter's
-// record to prove access, or reports whether this host has lost that record.
+// handleOtherHost responds when the primary checks whether this host can use the archive as the third voter. If
+// r.Sign is set, it rewrites the object that holds the voter's state, so that the primary can read the write
+// back. Otherwise it reports whether this host has found that object missing or unusable.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil
@@ -35,7 +43,8 @@ func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHos
 	return otherHostResponse{Mark: mark}, err
 }
 
-// Answer registers the handler for [member.MethodAbsent].
+// Answer registers the handler for [member.MethodAbsent], the RPC with which the primary checks that this host
+// can use the archive as a voter.
 func (a *ArchiveVoter) Answer() {
 	a.member.Server.Handle(member.MethodAbsent, member.Method(a.handleOtherHost))
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long the primary waits, after it last needed the archive voter, before it removes its
-// lease from that voter's record.
+// releaseDelay is the minimum time that the primary keeps renewing its lease through the archive after it last
+// needed the archive's vote. It also delays the retry if removing the lease from the archive fails.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
@@ -27,7 +27,9 @@ type ArchiveSessionConfig struct {
 	Copies Copies
 }
 
-// ArchiveSession is a primary's use of the archive voter in one term. It is safe for concurrent use.
+// ArchiveSession manages the archive as the third voter of a two-host cluster, during one term of a primary. It
+// adds and removes that voter. While the other host is unavailable, it renews the lease and stores commits in
+// the archive to reach a quorum. It is safe for concurrent use, except that calls to Adjust must not overlap.
 type ArchiveSession struct {
 	vote   *ArchiveVoter
 	member *member.Member
@@ -38,13 +40,19 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// began is set by Begin, once this node is primary. This node then has every acknowledged commit, so it may
-	// overwrite the commits in the archive voter's record with its own.
-	began          atomic.Bool
-	demand         atomic.Int32 // number of callers that need the archive voter even if another host responds
-	mayHoldClaim   atomic.Bool  // the archive voter's record may name this primary as the lease holder
-	lastAddFailure time.Time    // when adding the archive voter last failed; used only by Adjust
-	// when the other host was last asked whether it lost the voter's record; used only by Adjust
+	// began is set by Begin, once this node is primary. As a voter, the archive stores the latest commits,
+	// possibly those of an earlier primary. This node may overwrite them only once began is set, because it
+	// then has every acknowledged commit.
+	began atomic.Bool
+	// demand counts the pending requests to use the archive's vote. While it is positive, the primary renews
+	// its lease through the archive even if the other host responds.
+	demand atomic.Int32
+	// mayHoldClaim is set from just before this primary first writes its lease to the archive until the lease
+	// is known to be removed from there.
+	mayHoldClaim   atomic.Bool
+	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
+	// lastHostCheck is when the primary last asked the other host whether it can still use the archive as a
+	// voter. Only Adjust uses it.
 	lastHostCheck time.Time
 }
 
@@ -56,24 +64,31 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// Begin records that this node is primary and has every acknowledged commit. From then on, writes to the
-// voter's record also store this node's unarchived commits.
+// Begin records that this node is primary and has every acknowledged commit. From then on, each write that
+// renews the lease in the archive also stores this node's commits that are not archived yet.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds reports whether the archive voter's record may name this primary as the lease holder.
+// Holds reports whether this primary's lease might be stored in the archive, which is the third voter of a
+// two-host cluster. It is true from just before the first such write until the lease is known to be removed.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
-// claimState is the state of the [ArchiveSession.Keep] loop. Only that goroutine uses it.
+// claimState is the state of the loop that renews the primary's lease through the archive
+// ([ArchiveSession.Keep]). Only that loop's goroutine uses it.
 type claimState struct {
-	t          *ArchiveSession
-	v          *archivevoter.Voter // nil if the archive does not vote or this node cannot use its record
-	claims     bool                // this primary is renewing its lease through the archive voter
-	lastNeeded time.Duration       // when the voter was last needed; 0 if never
+	t *ArchiveSession
+	// v gives access to the archive as a voter. It is nil if the archive does not vote, or if this node cannot
+	// use the voter's state in the archive.
+	v      *archivevoter.Voter
+	claims bool // this primary is renewing its lease through the archive
+	// lastNeeded is when the primary last needed the archive's vote, or zero if it never did. A failed attempt
+	// to remove the lease from the archive also sets it, to delay the retry.
+	lastNeeded time.Duration
 }
 
-// Keep renews the primary's lease in the archive voter's record while no other host grants renewals, or while
-// a caller needs that voter. It removes the lease from the record once the other host is back and caught up.
-// It does not affect renewals between hosts. It returns when ctx is done.
+// Keep renews the primary's lease through the archive, which is the third voter of a two-host cluster, until
+// ctx is done. It does so only when necessary: when the second host stops granting renewals, or when a caller
+// needs the archive's vote. After the second host is back and has caught up, Keep removes the lease from the
+// archive. Renewals between the hosts continue independently.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -99,8 +114,10 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// step claims, renews or releases the lease in the archive as needed, and returns the time until the next
-// step. The quiet argument is the time since another host last granted a renewal.
+// step runs one iteration of the loop that renews the primary's lease through the archive. As a voter, the
+// archive grants the lease by storing it in an object. step writes, renews or removes that lease as needed, and
+// returns the time until the next iteration. The quiet argument is the time since another host last granted a
+// renewal.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -119,8 +136,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// This node is not primary yet, so skip the write. Raft is about to replicate the promotion to the
-		// archive voter's record, and that write stores the lease too.
+		// This node is still a candidate, so it needs no separate write to store its lease in the archive. Raft
+		// is about to write the log entry that makes this node primary to the archive, and that write stores
+		// the lease too.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -138,8 +156,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 	return silent / 8
 }
 
-// renew extends this primary's lease in the archive voter's record, unless a concurrent write has already
-// done so.
+// renew extends this primary's lease by writing to the archive, which acts as a voter. Other writes, such as
+// Raft replication to the archive, also extend the lease. If one of them does so while renew waits its turn,
+// renew skips its own write.
 func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -153,27 +172,32 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// release removes this primary's lease from the archive voter's record. The caller must already have
-// stopped counting that voter toward the lease.
+// release removes this primary's lease from the archive, which may then vote for another node. The caller must
+// already have stopped counting the archive's grant toward the lease's quorum.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
 		return
 	}
-	h.lastNeeded = clock.Now() // retry after releaseDelay
+	// The lease may still be in the archive. Resetting lastNeeded postpones the next attempt to remove it by
+	// releaseDelay.
+	h.lastNeeded = clock.Now()
 }
 
-// Release tries to remove this primary's lease from the archive voter's record at the end of its term. The
-// databases must already reject writes.
+// Release tries to remove this primary's lease from the archive, which acts as a voter, so that a successor
+// need not wait for the lease to expire. Call it when the primary's term has ended and its databases reject
+// writes.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
 
-// Await prepares for a member removal that leaves only this node and the archive as voters. The lease will
-// then depend on the archive voter, so Await starts renewing it there and waits for the first grant. The
-// remaining argument lists the voters after the removal. If another host is among them, or the archive does
+// Await prepares for a member removal that leaves only this node and the archive as voters. The primary's lease
+// will then depend on the archive's vote. Await therefore starts renewing the lease through the archive, and
+// waits until the archive has granted it.
+//
+// The caller passes the IDs of the voters that will remain. If another host is among them, or the archive does
 // not vote, Await returns immediately.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
@@ -181,8 +205,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 		return nil
 	}
 	t.demand.Add(1)
-	// Withdraw the demand for the archive voter after ExpectAtMost. By then the member removal should have
-	// succeeded or failed.
+	// Force lease renewals through the archive only for a limited time. By then the caller should have removed
+	// the member from the cluster, or failed to.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -190,8 +214,9 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the commits that the archive voter's record should hold. Until Begin is called it returns
-// nil, which leaves the commits in the record unchanged.
+// heldNow returns the commits that the archive should store in its role as a voter: those that regular
+// archiving has not uploaded yet. Until Begin is called it returns nil, which leaves the stored commits
+// unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
 		return nil
@@ -205,12 +230,13 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until this primary needs the archive voter to acknowledge commits, and the object store
-// is ready for another write. Afterwards [ArchiveVoter.Held] returns the commits in the voter's record.
-// AwaitNeeded fails if this node cannot use the archive voter.
+// AwaitNeeded blocks until this primary needs the archive, the third voter of a two-host cluster, to
+// acknowledge commits. It also waits until the object store's rate limit allows another write. Afterwards
+// [ArchiveVoter.Held] returns the commits that the archive has acknowledged. AwaitNeeded fails if this node
+// cannot use the archive as a voter.
 //
-// The voter is needed when no other host responds, or when the urgent context is done. The caller cancels
-// urgent if another host responds but does not accept the commits sent to it.
+// The archive is needed when the other host does not respond. The caller can also force its use by canceling
+// the second context (urgent). It does so if the other host responds but does not accept commits.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -235,11 +261,12 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold stores this primary's unarchived commits ([Archive.Held]) in the archive voter's record, and renews
-// the lease in the same write. It returns the commits in the record, which every later primary will have.
+// Hold makes the archive, the third voter of a two-host cluster, acknowledge this primary's latest commits. One
+// write stores the commits that are not archived yet ([Archive.Held]) and renews the lease. Hold returns the
+// stored commits, which every later primary will have.
 //
-// The write is skipped if the record already has this primary's lease and the enough callback returns true
-// for the commits in the record.
+// The callback reports whether the commits that are already stored are sufficient. If they are, and the archive
+// already has this primary's lease, Hold can skip the write.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {
