@@ -50,7 +50,8 @@ func TestIdentityStays(t *testing.T) {
 	}
 }
 
-// The witness flag survives a restart and sets a file version that older binaries reject.
+// A node that is marked as a witness is still a witness after its identity is reloaded. While the mark is set,
+// identity.json has format version 2, which older binaries reject.
 func TestIdentityOfWitness(t *testing.T) {
 	dir := t.TempDir()
 	id, err := identity.Load(dir)
@@ -96,8 +97,8 @@ func TestIdentityRefused(t *testing.T) {
 	}
 }
 
-// Release works while a duplicate of the descriptor is open, as it is in a child process between fork and
-// exec.
+// Release frees the data directory lock even while a duplicate of the lock file's descriptor is open. A child
+// process holds such a duplicate between fork and exec.
 func TestLockIsReleasedWhileAProcessStarts(t *testing.T) {
 	dir := t.TempDir()
 	lock, err := identity.Acquire(dir, "n1")

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// addressConflictError returns the error for a joining node that has the same address as a member. The
-// other argument is that member's name. If otherIsSelf is true, that member is the responding node, and the
-// error does not suggest removing it.
+// addressConflictError returns the error for a joining node whose address a member already uses. The second
+// argument is that member's name. The error suggests removing the member, unless otherIsSelf reports that the
+// member is this node.
 func addressConflictError(address, other string, otherIsSelf bool) error {
 	gone := ""
 	if !otherIsSelf {
@@ -34,7 +34,9 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	if r.Promised > term.Epoch() { // the joining node would reject this primary's epoch, so start a higher one
+	// The joining node has promised a higher epoch and would reject this primary. End this term, so that the
+	// next term starts above that epoch.
+	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
 	if old, ok := j.member.State().Named(r.Node.Name); ok && old.ID != r.Node.ID {
@@ -83,9 +85,11 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 }
 
 // admitWitness handles the join request of a witness, a voter without databases. It runs on the primary. It
-// rejects the request if the archive voter is enabled or the cluster has another witness. It also rejects it
-// if a reachable member runs a version without witnesses, because that member would treat the witness as a
-// replica that never catches up.
+// rejects the request in these cases:
+//   - The archive is configured to cast the third vote, which is the job that the witness would do.
+//   - The cluster already has a witness with a different name and ID.
+//   - A reachable member runs a version that predates witnesses. That member would treat the witness as a
+//     replica that never catches up.
 func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse, error) {
 	if _, err := j.primaries.Current(); err != nil {
 		return joinResponse{}, fmt.Errorf("admit witness %s: %w", r.Node.Name, err)
@@ -110,8 +114,9 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		// Ignore unreachable members, although they may run a version without witnesses. That is safe: a witness
-		// never acknowledges a commit, so even an older primary cannot count it as a replica.
+		// A member that cannot be reached does not block the witness from joining, although that member may be
+		// too old to support witnesses. This is safe: a witness never acknowledges a commit, so even an older
+		// primary cannot count it as a replica.
 		return nil
 	})
 	if err != nil {
@@ -128,8 +133,9 @@ func errOldMember(who string) error {
 		member.ErrInvalid, who)
 }
 
-// explainWitnessError converts an unknown-method error to errOldMember, because a witness joins through a
-// method that older versions lack. It returns other errors unchanged.
+// explainWitnessError turns an "unknown method" RPC error into an error that says the remote node is too old to
+// support witnesses. A witness joins through an RPC method that older versions lack. Other errors are returned
+// unchanged.
 func explainWitnessError(err error, who string) error {
 	if rpc.Code(err) == rpc.CodeUnknownMethod && !errors.Is(err, member.ErrInvalid) {
 		return errOldMember(who)

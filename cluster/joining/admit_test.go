@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The error for an address conflict suggests --advertise. It suggests removing the other member only if
-// that is not the responding node.
+// The error for a joining node whose address a member already uses suggests --advertise. It also suggests
+// removing that member, unless the member is the node that reports the error.
 func TestSameAddress(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		got := addressConflictError("172.17.0.2:7400", "n1", here).Error()

@@ -12,11 +12,11 @@ import (
 )
 
 // Run announces this node's address and settings to the leader, retrying until it succeeds. If the leader
-// cannot be reached directly, it asks the known peers to forward the announcement. That is needed after an
-// address change, because the leader cannot contact this node then.
+// cannot be reached directly, Run asks the known peers to forward the announcement. Forwarding is needed after
+// this node's address changes: the leader cannot contact this node, so this node does not know who leads.
 //
-// Run announces again whenever the node has had no leader for a while. This is how a node learns that it was
-// removed without notice. Run returns when ctx is done or the node is no longer a member.
+// Run announces again whenever this node has had no leader for a while. From the response, a node that missed
+// its own removal learns of it. Run returns when ctx is done or this node is no longer a member.
 func (j *Joining) Run(ctx context.Context) {
 	var (
 		p      retry.Backoff
@@ -75,7 +75,8 @@ const unreachableWarnAfter = 5 * time.Second
 // leader.
 const announceWarnInterval = time.Minute
 
-// awaitLeaderless blocks until this node has had no leader for longer than an election takes.
+// awaitLeaderless blocks until this node has had no leader for longer than an election takes, or until ctx is
+// done.
 func (j *Joining) awaitLeaderless(ctx context.Context) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	for ctx.Err() == nil {
@@ -93,8 +94,8 @@ func (j *Joining) awaitLeaderless(ctx context.Context) {
 	}
 }
 
-// announce makes one attempt to announce this node, first directly to the leader and then through each
-// known peer.
+// announce makes one attempt to send this node's address and settings to the leader. If the direct call fails
+// with a retryable error, announce tries to reach the leader through each known peer.
 func (j *Joining) announce(ctx context.Context) error {
 	request := nodeRequest{Node: j.nodeRecord(), Life: j.member.Life}
 	response, err := member.Attempt(ctx, j.member, methodAnnounce, request, j.handleAnnounce)

@@ -11,17 +11,22 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new
-// cluster.
+// Origin describes an earlier cluster that [Joining.Bootstrap] re-creates, for example from its archive. With
+// the zero value, Bootstrap creates an entirely new cluster.
 type Origin struct {
-	ID        string            // cluster ID; random by default
-	Epoch     uint64            // highest known epoch; the new cluster's epochs start far above it
-	Databases []string          // databases to register, which this node's log already has
-	Files     map[string]string // file names by database, where known
+	// ID is the cluster ID. If it is empty, Bootstrap chooses a random one.
+	ID string
+	// Epoch is the highest known epoch of the earlier cluster. If it is set, the new cluster's epochs jump
+	// ahead of it, so that no epoch is reused.
+	Epoch uint64
+	// Databases names the databases to register in the new cluster. This node must already have their data.
+	Databases []string
+	// Files maps a database name to the name of its file, for the databases whose file name is known.
+	Files map[string]string
 }
 
-// Bootstrap creates a new cluster with this node as its only member. It is durable on return. After a
-// crash, calling it again with the same origin completes the bootstrap.
+// Bootstrap creates a new cluster with this node as its only member. The cluster's state is on disk when
+// Bootstrap succeeds. After a crash, calling Bootstrap again with the same argument completes the work.
 func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if !j.member.Raft.HasState() {
 		if err := j.member.Raft.Bootstrap(ctx); err != nil {
@@ -34,7 +39,7 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	if _, err := j.member.Raft.Lead(ctx); err != nil {
 		return fmt.Errorf("wait for leadership: %w", err)
 	}
-	// The barrier applies any entries that an earlier attempt left in the Raft log.
+	// The barrier applies any entries that an interrupted call to Bootstrap left in the Raft log.
 	if err := j.member.Raft.Barrier(ctx); err != nil {
 		return err
 	}
@@ -53,8 +58,9 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	return j.finishJoin(ctx, id)
 }
 
-// commitOrigin commits the origin's epoch, databases and file names, before any node can become a
-// candidate.
+// commitOrigin carries an earlier cluster's data over into the new cluster's Raft state. It raises the epoch
+// above the earlier cluster's, and registers the databases and their file names. This happens before any node
+// can try to become primary.
 func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	if from.Epoch > 0 {
 		if _, err := j.member.Apply(ctx,
@@ -75,8 +81,8 @@ func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	return nil
 }
 
-// finishJoin durably records the cluster ID in the data directory, removes the rejoin and vote files, and
-// starts gossip.
+// finishJoin completes a join or bootstrap. It durably records the cluster ID in the data directory and starts
+// gossip. It also removes the files that track an unfinished rejoin or a vote on which node bootstraps.
 func (j *Joining) finishJoin(ctx context.Context, id string) error {
 	if err := j.config.Identity.SetWitness(j.config.Node.Witness); err != nil {
 		return err

@@ -1,8 +1,10 @@
-// Package joining implements both sides of becoming a member: the new node's requests, and its admission by
-// the primary. It bootstraps or joins a cluster, checks at startup whether another process has the node's
-// identity, announces the node's address, and makes a node rejoin after a recovery dropped it. Package
-// cluster calls it.
+// Package joining makes a node a member of a cluster. It implements both sides: the new node's requests, and
+// the node's admission by the primary. It also:
+//   - bootstraps a new cluster
+//   - checks at startup whether another process runs with this node's identity
+//   - announces this node's address to the leader
+//   - makes this node rejoin if the cluster was recovered without it ("lsnode recover")
 //
-// It does not decide which members vote (package reconfig) or which of several nodes bootstraps a cluster
-// (package founding).
+// Package cluster calls it. It does not decide which members vote (package reconfig) or which of several nodes
+// bootstraps a cluster (package founding).
 package joining

@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Greet asks the other members, at startup, whether another process is running with this node's identity.
-// If one is, Greet marks this node as removed with [member.ErrTwin].
+// Greet asks the other members, at startup, whether another process is running with this node's identity. If
+// so, Greet marks this node as removed with [member.ErrTwin].
 //
-// The votes and promises of a clone would count as the original's, and could contradict those that the
-// original has made since the data directory was copied. So a node does not vote, promise or gossip its
-// address until Greet has returned.
+// Such a duplicate results from copying a data directory. Its votes and lease grants would count as the
+// original's, and could contradict those that the original has made since the copy. A restarted member
+// therefore does not vote, grant leases or gossip its address until Greet has returned.
 //
-// Greet waits at most one lease duration for responses. The leader repeats the check when this node
-// announces itself.
+// Greet waits at most one lease duration for responses. The leader repeats the check when this node announces
+// itself.
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
@@ -44,7 +44,7 @@ func (j *Joining) Greet(ctx context.Context) {
 	asking.Wait()
 }
 
-// handleGreet returns [member.ErrTwin] if another process is running with the caller's identity.
+// handleGreet returns [member.ErrTwin] if it finds another process running with the requesting node's identity.
 func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
@@ -53,8 +53,9 @@ func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	return j.checkNoClone(ctx, known, r)
 }
 
-// AwaitGreeted blocks until this node may vote and grant leases, which is after [Joining.Greet] has checked
-// that no other process uses this node's ID. It fails if the node is removed or ctx is done first.
+// AwaitGreeted blocks until this node may vote and grant leases. On a restarted member, that is after
+// [Joining.Greet] has checked for another process with this node's ID. AwaitGreeted fails if the node is
+// removed or ctx is done first.
 func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	select {
 	case <-j.greeted:
@@ -66,9 +67,9 @@ func (j *Joining) AwaitGreeted(ctx context.Context) error {
 	}
 }
 
-// checkNoClone pings a member's last known address, and returns [member.ErrTwin] if the process there is not
-// the one that sent r. It returns nil if nothing responds there, or if either process runs an older version
-// that sends no process ID.
+// checkNoClone checks whether two processes use one member's identity. It pings the member's last known
+// address, and returns [member.ErrTwin] if the process there is not the sender of request r. It returns nil if
+// the ping fails, or if either process runs an older version that sends no process ID.
 func (j *Joining) checkNoClone(ctx context.Context, known state.Node, r nodeRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease+time.Second)
 	defer cancel()

@@ -20,8 +20,8 @@ import (
 // together are often unreachable for a few seconds.
 const joinAdviceAfter = 5 * time.Second
 
-// Join adds this node to the cluster of the given peers, through any peer that responds. It retries until
-// ctx is done or the node is rejected. On return the membership is durable.
+// Join adds this node to the cluster of the given peers, through any peer that responds. It retries until ctx
+// is done or the node is rejected. When Join succeeds, the membership is durable.
 func (j *Joining) Join(ctx context.Context, peers []string) error {
 	self := j.nodeRecord()
 	self.Joined = time.Now().UTC()
@@ -112,11 +112,13 @@ func (j *Joining) nodeRecord() state.Node {
 type nodeRequest struct {
 	Node state.Node `json:"node"`
 	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
-	// Promised is the lowest epoch that the node accepts.
+	// Promised is the lowest epoch in which the sending node accepts a primary. Only a join request sets it.
 	Promised uint64 `json:"promised,omitempty"`
-	// KnowsArchiveVote is set by a joining node whose binary supports the archive voter.
+	// KnowsArchiveVote is set by a joining node whose binary supports the archive voter (an object store that
+	// casts the third vote).
 	KnowsArchiveVote bool `json:"knowsArchiveVote,omitempty"`
-	// KnowsTimingLevels is set by a joining node whose binary can read changes of the timing level.
+	// KnowsTimingLevels is set by a joining node whose binary can read the Raft commands that change the
+	// cluster's lease duration (its timing level).
 	KnowsTimingLevels bool `json:"knowsTimingLevels,omitempty"`
 	// FixedLease is the lease duration that the joining node's --timing sets. It is zero if the node uses
 	// automatic timing.

@@ -20,17 +20,23 @@ const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
 	methodLived        = "cluster.lived"        // asks whether the receiver's cluster had a primary at a given time
-	methodDropped      = "cluster.dropped"      // sent by a recovered cluster's primary to make an excluded node rejoin
-	// requests the last quorum-loss recovery that the receiver's state records
+	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
+	// again. The rebuilt cluster's primary sends it.
+	methodDropped = "cluster.dropped"
+	// methodRecovery asks a node about the last run of "lsnode recover" in its cluster.
 	methodRecovery = "cluster.recovery"
-	// notifies a member of a quorum-loss recovery that was found in the archive
+	// methodMissed tells another member that, according to the archive, "lsnode recover" has rebuilt the
+	// cluster without the sender.
 	methodMissed = "cluster.missed"
-	// methodJoin requests admission to the cluster. Other nodes forward it and the three methods below to the
-	// leader.
-	methodJoin        = "cluster.join"
-	methodJoinWitness = "cluster.joinWitness" // separate, so that older versions do not admit a witness as a replica
-	methodAnnounce    = "cluster.announce"    // reports a member's current address and settings
-	// sent by a node on which "lsnode recover" was run by mistake, to have itself removed
+	// methodJoin requests admission to the cluster. A node that is not the leader forwards the request to the
+	// leader, as it does for methodJoinWitness, methodAnnounce and methodForget.
+	methodJoin = "cluster.join"
+	// methodJoinWitness is the join request of a witness, a voter without databases. It is a separate method so
+	// that an older primary fails the request instead of admitting the witness as a replica.
+	methodJoinWitness = "cluster.joinWitness"
+	methodAnnounce    = "cluster.announce" // reports a member's current address and settings
+	// methodForget asks a running cluster to remove the sender from its members, so that the sender can join
+	// again. A node sends it if "lsnode recover" was run on that node although the cluster was still alive.
 	methodForget = "cluster.forget"
 )
 
@@ -47,33 +53,41 @@ type Config struct {
 	Resolver  discover.Resolver
 	Logger    *slog.Logger
 
-	// ArchivedRecovery reads from the archive whether a recovery has replaced this cluster. It is nil if there
-	// is no archive.
+	// ArchivedRecovery reads the archive's record that "lsnode recover" was run on another node of this
+	// cluster. It returns the zero value if there is no such record. If the function is nil, the archive is not
+	// checked.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 }
 
 // Primaries provides this node's view of the primary.
 type Primaries interface {
-	// Current returns this node's term if it is primary, and otherwise [member.ErrNoPrimary].
+	// Current returns a handle to this node's role as primary. It returns [member.ErrNoPrimary] if this node is
+	// not primary.
 	Current() (Primary, error)
-	// Heard returns when this node last heard from the primary that s names, or the zero time if it has not
-	// since it started.
+	// Heard returns when this node last heard from the primary that is recorded in s. It returns the zero time
+	// if there was no contact since this node started, and the current time on a primary with a valid lease.
 	Heard(s *state.State) time.Time
 }
 
-// Primary is this node's term as primary, in which it adds and removes members.
+// Primary provides the operations that this node needs, while it is primary, to add and remove members. A value
+// is valid for one term as primary.
 type Primary interface {
-	// Epoch returns the term's epoch, which is positive.
+	// Epoch returns the epoch in which this node is primary. It is positive.
 	Epoch() uint64
-	// Voters returns the manager of membership changes, which is valid until the term ends.
+	// Voters returns the object that adds and removes members. It is valid until this node's term as primary
+	// ends.
 	Voters() *reconfig.Voters
-	// GoBeyond ends the term and makes the next term's epoch exceed the given one, which another node has
-	// reached. It always returns an error.
+	// GoBeyond ends this node's term as primary, and makes the next term's epoch exceed the given epoch. It is
+	// called when another node has already reached that epoch. It always returns an error for the caller to
+	// pass on: [member.ErrNoPrimary] if the term has ended, or else the cause of the failure.
 	GoBeyond(ctx context.Context, epoch uint64) error
 }
 
-// Joining makes this node a member, keeps its entry up to date, and admits other nodes while this node is
-// primary. Bootstrap, Join and Run may each be called only once. The other methods are safe for concurrent
+// Joining manages cluster membership for this node. It joins or bootstraps a cluster, and keeps this node's
+// address and settings up to date in the replicated state. While this node is primary, it also admits other
+// nodes.
+//
+// Bootstrap, Join, Run and TakePart may each be called only once. The other methods are safe for concurrent
 // use.
 type Joining struct {
 	member    *member.Member
@@ -81,11 +95,13 @@ type Joining struct {
 	primaries Primaries
 	greeted   chan struct{} // closed once this node may vote in Raft and grant leases
 	refused   atomic.Bool   // other nodes reject this node's token
-	replaced  atomic.Bool   // a recovery on another node has replaced this cluster
-	missedMu  sync.Mutex    // serializes calls of recovery.SaveMissed
+	// replaced is true if this node knows that "lsnode recover" on another node has rebuilt the cluster without
+	// this node.
+	replaced atomic.Bool
+	missedMu sync.Mutex // serializes calls of recovery.SaveMissed
 }
 
-// New returns a member's Joining.
+// New returns the Joining that manages the membership of the local node m.
 func New(m *member.Member, config Config) *Joining {
 	return &Joining{member: m, config: config, primaries: config.Primaries, greeted: make(chan struct{})}
 }

@@ -9,20 +9,23 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// An operator may recover a node that was only partitioned, while a quorum continued without it. The side
-// that had a primary throughout remains the cluster, and the recovered node rejoins it. The order of the
-// steps ensures that a node that has discarded its Raft log never counts as a voter:
+// An operator may run "lsnode recover" on a node that was only partitioned, while a quorum of the other nodes
+// kept running. There are then two clusters. The side that had a primary throughout survives, and the recovered
+// node rejoins it. The recovered node takes these steps:
 //
-//	query the dropped nodes ─▶ have them remove this node ─▶ discard the Raft state ─▶ join
+//	query the other nodes ─▶ ask them to remove it ─▶ discard its Raft state ─▶ join
+//
+// This order ensures that a node that has discarded its Raft log never counts as a voter.
 
-// livedRequest asks whether the receiver's cluster was alive, with a primary, at the time At.
+// livedRequest asks whether the receiver's cluster had a primary at a given time. The sender passes the time at
+// which "lsnode recover" ran, to find out whether that recovery was a mistake.
 type livedRequest struct {
 	At time.Time `json:"at"`
 }
 
 type livedResponse struct {
-	// Lived is true if the cluster had a primary at the requested time. It is also true if the responding node
-	// has just started and cannot know.
+	// Lived is true if the responding node's cluster has had a primary since the requested time, apart from
+	// short interruptions. It is also true if that node has just started and cannot know yet.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
@@ -42,8 +45,8 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 }
 
 // handleLived reports whether this node's cluster had a primary at the requested time. A node that has just
-// started and has not heard from a primary cannot know yet. It responds with Lived set, so that no node
-// abandons a cluster that may be alive.
+// started and has not heard from a primary cannot know yet, and answers yes. A wrong no could make nodes leave
+// a working cluster for one that "lsnode recover" created by mistake.
 func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
 		return livedResponse{}
@@ -56,8 +59,9 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 }
 
 // droppedNodesLived asks the nodes that "lsnode recover" dropped whether their cluster had a primary at the
-// time of that recovery. If one of them says so and also has a primary now, it is returned in by; otherwise
-// by is nil. A node that does not respond or does not support the request counts as having been down.
+// time of that recovery. The first result is true if any of them says yes. The second result is a node that
+// says yes and also has a primary now, or nil. A node that does not respond or does not support the request
+// counts as having been down.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil
@@ -87,10 +91,12 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 	return lived, by
 }
 
-// yield makes this node rejoin the live cluster after "lsnode recover" was run on it by mistake. Its commits
-// since the recovery are then quarantined, like those of a former primary. yield reports whether this node is
-// now set to rejoin. It refuses if other nodes have joined this node meanwhile: an operator must then choose
-// between the two clusters.
+// yield makes this node rejoin its original cluster through the given node. It is used when "lsnode recover"
+// was run on this node although the original cluster was still alive. This node's commits since the recovery
+// are later quarantined, like those of a former primary.
+//
+// yield reports whether this node is now set to rejoin. It refuses if other nodes have joined this node since
+// the recovery, because an operator must then choose between the two clusters.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
 	if len(s.Nodes) > 1 {

@@ -10,9 +10,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// handleAnnounce runs on the leader when a node announces its address and settings. It checks that the node
-// is still a member and that no other process uses its ID. It then updates the node in the replicated state
-// and in the Raft configuration, and returns the leader's current epochs.
+// handleAnnounce runs on the leader when a node announces its address and settings. It checks that the node is
+// still a member and that no other process uses its ID. It then updates the node in the replicated state and in
+// the Raft configuration. It returns the cluster's epoch counter and the primary's epoch, which tell the node
+// when its own state is up to date.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -20,9 +21,10 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		// A recovery excluded the announcing node. If the excluded nodes still had a primary at that time, the
-		// recovery was a mistake and this leader will rejoin them. Return a retryable error then, so that the
-		// announcing node keeps its state.
+		// "lsnode recover" dropped the announcing node, so normally that node must discard its Raft state and
+		// join again. But if the dropped nodes still had a primary when the command ran, the recovery was a
+		// mistake and their cluster must survive. In that case return a retryable error, so that the announcing
+		// node keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}
@@ -47,9 +49,9 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	return member.Progress{Epoch: current.Epoch, Primary: current.Primary.Epoch}, nil
 }
 
-// updateRaftAddress updates a member's address in the Raft configuration if it has changed. Raft requires
-// unique addresses, but hosts can swap theirs. So another member that is listed at the new address gets a
-// placeholder address until it announces itself.
+// updateRaftAddress updates a member's address in the Raft configuration if it has changed. A second member may
+// still be listed at the new address, for example after two hosts swap addresses. Raft requires unique
+// addresses, so that second member gets a placeholder until it announces its real address.
 func (j *Joining) updateRaftAddress(ctx context.Context, to state.Node) error {
 	members := j.member.Raft.Configuration()
 	if slices.ContainsFunc(members, func(m consensus.Member) bool { return m.ID == to.ID && m.Address == to.Address }) {

@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// rejoinFile, in the data directory, records that a recovery dropped this node and that it must rejoin with
-// its existing data. It is written before the Raft state is discarded, and removed after the node has
-// rejoined.
+// rejoinFile names a file in the data directory. The file records that this node must join the cluster again
+// with its existing databases, after "lsnode recover" has separated it from the other nodes. It is written
+// before the Raft state is discarded, and removed after the node has rejoined.
 const (
 	rejoinFile    = "rejoin.json"
 	rejoinVersion = 1
@@ -33,21 +33,27 @@ type rejoin struct {
 // notified.
 const droppedInterval = 2 * time.Second
 
-// droppedRequest notifies a node that a recovery dropped it.
+// droppedRequest notifies a node that "lsnode recover" has rebuilt the cluster without it.
 type droppedRequest struct {
-	ID        string `json:"id"`
-	Recovered uint64 `json:"recovered"` // the epoch that the recovery set
-	Address   string `json:"address"`   // the sender's address, to join through
-	// At is the time of the recovery. Older versions omit it.
+	ID string `json:"id"`
+	// Recovered is the epoch that "lsnode recover" set when it rebuilt the cluster.
+	Recovered uint64 `json:"recovered"`
+	// Address is the sender's address, through which the receiver can join again.
+	Address string `json:"address"`
+	// At is the time at which "lsnode recover" ran. Older versions omit it.
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped runs on the primary and periodically notifies the nodes that "lsnode recover" dropped, until
-// ctx is done. If those nodes still had a primary during the recovery, the recovery was a mistake.
-// TellDropped then makes this node rejoin them instead, and returns.
+// TellDropped periodically tells the nodes that "lsnode recover" dropped to join the recovered cluster. It runs
+// on that cluster's primary until ctx is done.
+//
+// The recovery may have been a mistake: the dropped nodes kept a primary and are still a working cluster.
+// TellDropped then sends no notices. Instead it tries to make this node join their cluster, and returns if this
+// node is set to do so.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// Right after a recovery, wait for twice the tolerated clock skew. If the old cluster is still alive, its
-	// nodes will by then have heard from their primary at a time that is clearly after the recovery.
+	// The loop below asks the dropped nodes whether they still had a primary after "lsnode recover" ran. They
+	// answer by comparing times from different hosts. So if the command has only just run, first wait for twice
+	// the tolerated clock skew. A working cluster has by then heard from its primary at a clearly later time.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():
@@ -69,11 +75,13 @@ func (j *Joining) TellDropped(ctx context.Context) {
 	}
 }
 
-// notifyDropped sends a droppedRequest to each node that is still dropped.
+// notifyDropped tells each node that "lsnode recover" dropped from the cluster to join again. It skips nodes
+// that have already done so.
 func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	for id, n := range s.Dropped {
 		if !j.member.Dropped(id) {
-			continue // it has rejoined meanwhile
+			// The node has rejoined since s was read.
+			continue
 		}
 		callCtx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 		request := droppedRequest{ID: id, Recovered: s.Recovered, Address: j.member.Address(), At: s.RecoveredAt}
@@ -84,9 +92,12 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles a notice from a recovered cluster's primary, and sets this node to rejoin. It ignores
-// the notice if this node has already joined after that recovery. It returns an error if this node's cluster
-// had a primary during the recovery, or if this node has just started and cannot know yet.
+// handleDropped handles the notice that "lsnode recover" has rebuilt the cluster without this node, and sets
+// this node to join the rebuilt cluster. It ignores the notice if this node has already joined.
+//
+// If this node's cluster had a primary when the command ran, the recovery was a mistake, and handleDropped
+// returns an error. It also returns an error if this node has just started and does not know yet whether there
+// was a primary.
 func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
@@ -97,8 +108,9 @@ func (j *Joining) handleDropped(r droppedRequest) error {
 	return j.setDropped(append([]string{r.Address}, j.member.Acquaintances()...))
 }
 
-// setDropped writes the rejoin file and marks this node as dropped. The node then stops running, and the
-// next Open prepares it to rejoin through the peers.
+// setDropped makes this node leave its cluster in order to join again through the given peers. It saves the
+// peers in the rejoin file and marks this node as removed with [member.ErrDropped]. The node then stops, and
+// rejoins when it is next opened. If the node is already marked as removed, setDropped does nothing.
 func (j *Joining) setDropped(peers []string) error {
 	if j.member.Removal() != nil {
 		return nil
@@ -111,7 +123,8 @@ func (j *Joining) setDropped(peers []string) error {
 	return nil
 }
 
-// endRejoin durably removes the rejoin file. It is called once the data directory belongs to a cluster.
+// endRejoin durably removes the file that marks this node as having to rejoin. It is called once the data
+// directory belongs to a cluster.
 func endRejoin(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, rejoinFile)); err != nil {
 		return fmt.Errorf("finish rejoining: %w", err)
@@ -119,10 +132,10 @@ func endRejoin(dataDir string) error {
 	return nil
 }
 
-// BeginRejoin prepares a dropped node's data directory for rejoining. It deletes the obsolete Raft state
-// and clears the cluster ID, but keeps the promised epoch and the databases. It returns the peers to join
-// through: those in the rejoin file and the given ones. If the node was not dropped, it does nothing and
-// returns nil.
+// BeginRejoin prepares the data directory of a node that must join again after "lsnode recover". It deletes the
+// obsolete Raft state and clears the cluster ID, but keeps the promised epoch and the databases. It returns the
+// peers to join through: those saved in rejoin.json, followed by the given ones. If there is no rejoin.json, it
+// does nothing and returns nil.
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
 	var r rejoin
 	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {

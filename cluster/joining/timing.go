@@ -17,11 +17,13 @@ func (j *Joining) fixedLease() time.Duration {
 	return j.config.Timing.Lease
 }
 
-// checkTiming returns an error if a joining node could not work with the cluster's timing. The current
-// argument is the timing in force on the primary. A binary without timing levels is rejected once the cluster
-// has recorded a level.
+// checkTiming returns an error if a joining node could not work with the cluster's lease timing. The second
+// argument is the timing in force on the primary.
 //
-// If the cluster's timing is fixed, a new member is also rejected if its --timing sets a shorter lease. It
+// Once the cluster has recorded a timing level (a preset lease duration) in its Raft state, an older binary
+// that cannot read levels is rejected.
+//
+// If the cluster's timing is fixed, a new node is also rejected if its --timing sets a shorter lease. That node
 // would never grant the lease that the primary requests. A node that the cluster already knows is exempt from
 // this rule, because it may be part of a rolling change of --timing.
 func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// The level rises after slowRenewals slow renewals within slowWindow.
+// The cluster switches to a longer lease (a higher [Level]) after slowRenewals slow lease renewals within
+// slowWindow.
 const (
 	slowRenewals = 3
 	slowWindow   = time.Minute
@@ -15,12 +16,11 @@ const (
 // the delay exceeds half the lease duration.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall returns the timing level to switch to after a renewal was late by delay at the given level. That
-// is the lowest level above the given one whose lease would survive 1.5 times the delay, but at most
-// [LevelWAN].
+// AfterStall returns the timing level to switch to after a lease renewal was late by the given delay. It picks
+// the lowest level above the given one whose lease would survive 1.5 times the delay, but at most [LevelWAN].
 //
 // If the delay exceeds even the longest lease, the level rises by only one step. No lease would have survived
-// that outage, so it says nothing about the right level.
+// such an outage, so the delay says nothing about the right level.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -34,24 +34,28 @@ func AfterStall(level Level, delay time.Duration) Level {
 	return next
 }
 
-// Adapter chooses the level from the delays of one primary's renewals. The level rises when renewals are repeatedly
-// slow. It falls by one step when, for a whole quiet period, no renewal would have been slow at the lower level.
+// Adapter chooses the lease duration, as a timing [Level], from the delays of one primary's lease renewals. It
+// moves to a longer lease when renewals are repeatedly slow. It moves down by one level after a quiet period in
+// which no renewal would have been slow for the shorter lease.
 type Adapter struct {
 	quiet time.Duration
-	level Level // the timing level to which quietSince and slow refer
-	// quietSince is the start of the period in which the next shorter lease would have sufficed. It restarts
-	// when the level changes, and when a renewal would have been slow at the level below.
+	// level is the timing level that was in force while the adapter collected its current observations.
+	level Level
+	// quietSince is the start of the period in which renewals have been fast enough for a shorter lease, that
+	// of the next lower timing level. It is reset when a renewal is too slow for that lease, and when the
+	// timing level changes.
 	quietSince time.Duration
 	slow       []slowRenewal // slow renewals within slowWindow, oldest first
 }
 
 type slowRenewal struct{ at, delay time.Duration }
 
-// NewAdapter returns an adapter that starts observing at now and lowers the level after the given quiet period.
+// NewAdapter returns an adapter that starts observing at the given time. The adapter shortens the lease once
+// renewals have been fast for the whole quiet duration.
 func NewAdapter(now, quiet time.Duration) *Adapter { return &Adapter{quiet: quiet, quietSince: now} }
 
-// Observe records a renewal that reached a quorum. The delay argument is how much later than planned it did
-// so.
+// Observe records the delay of a lease renewal: the time from when the renewal was due until a quorum had
+// granted it. The level argument is the timing level in force.
 func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.advance(now, level)
 	if max(level-1, LevelLAN).Timing().Slow(delay) {
@@ -60,8 +64,8 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	if !level.Timing().Slow(delay) {
 		return
 	}
-	// One pause of a host delays both the renewal in flight and the next one. Count slow renewals within half a
-	// lease duration as one.
+	// One pause of a host delays both the renewal in flight and the next renewal. So count slow renewals as one
+	// if they are less than half a lease duration apart.
 	if n := len(a.slow); n > 0 && now-a.slow[n-1].at < level.Timing().Lease/2 {
 		a.slow[n-1].delay = max(a.slow[n-1].delay, delay)
 		return
@@ -69,8 +73,8 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.slow = append(a.slow, slowRenewal{now, delay})
 }
 
-// Next returns the level that the cluster should have. If that is a higher one, it also returns the longest recent
-// delay.
+// Next returns the timing level (the lease duration preset) that the cluster should use, given its current
+// level. If lease renewals have repeatedly been slow, Next also returns the longest of their delays.
 func (a *Adapter) Next(now time.Duration, level Level) (next Level, delay time.Duration) {
 	a.advance(now, level)
 	switch {
@@ -85,7 +89,8 @@ func (a *Adapter) Next(now time.Duration, level Level) (next Level, delay time.D
 	return level, 0
 }
 
-// advance drops observations that are too old or belong to another level.
+// advance forgets the slow renewals that are older than slowWindow. If the cluster's timing level (its lease
+// duration preset) has changed, it discards all observations.
 func (a *Adapter) advance(now time.Duration, level Level) {
 	if level != a.level {
 		a.level, a.quietSince, a.slow = level, now, nil

@@ -29,7 +29,9 @@ func TestAfterStall(t *testing.T) {
 		{LevelLAN, 300 * ms, LevelMedium},
 		{LevelLAN, 700 * ms, LevelMedium},
 		{LevelLAN, 1200 * ms, LevelWAN},
-		{LevelLAN, time.Minute, LevelMedium}, // longer than any lease, so the level rises only one step
+		// No lease would survive this delay, so AfterStall treats it as an outage and moves only to the next
+		// longer lease.
+		{LevelLAN, time.Minute, LevelMedium},
 		{LevelMedium, 800 * ms, LevelWAN},
 		{LevelWAN, 3000 * ms, LevelWAN},
 	} {

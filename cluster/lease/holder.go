@@ -9,22 +9,26 @@ import (
 // Forever is the expiry time of a sole voter's lease.
 const Forever = time.Duration(math.MaxInt64)
 
-// Holder is the primary's side of the lease in one epoch. Unless it is the sole voter, a new Holder has no
-// lease until a quorum has responded, and [Holder.Until] returns zero.
+// Holder is the primary's side of the lease in one epoch. A new Holder has no lease until a quorum has granted
+// a renewal. The exception is a primary that is the cluster's only voter, which needs no grants.
 type Holder struct {
-	epoch    uint64
-	self     string
-	timing   Timing
-	voters   []string                 // voter IDs from the newest Raft configuration, committed or not
-	sent     map[string]time.Duration // by node: send time of the newest renewal that it granted
-	expiries map[string]time.Duration // by node ID: when the primary must stop relying on the lease that the node has granted
-	// grants holds, by node ID, the timing of the renewal that set the node's entry in expiries. The archive
-	// voter has no entry.
+	epoch  uint64
+	self   string
+	timing Timing
+	voters []string // voter IDs from the newest Raft configuration, committed or not
+	// sent maps a node ID to the time when the primary sent the newest lease renewal that the node has granted.
+	sent map[string]time.Duration
+	// expiries maps a node ID to the time when the node's grant of the lease stops counting. The safety margin
+	// is already subtracted.
+	expiries map[string]time.Duration
+	// grants maps a node ID to the lease duration and margin of the node's longest-lasting grant. The archive
+	// has no entry when it acts as a voter, because its grants use a timing of their own.
 	grants   map[string]Timing
 	resigned bool
 }
 
-// NewHolder returns the holder of an epoch's lease on node self.
+// NewHolder returns the lease holder for a primary in the given epoch. The self argument is the primary's node
+// ID.
 func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 	return &Holder{epoch: epoch, self: self, timing: timing, sent: map[string]time.Duration{},
 		expiries: map[string]time.Duration{}, grants: map[string]Timing{}}
@@ -33,18 +37,21 @@ func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 // Epoch returns the lease's epoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// SetVoters sets the voters whose grants count toward the lease. Pass those of the newest Raft configuration,
-// even if it is not committed yet. Never pass a configuration from a later Raft leader, because the voters'
-// promises to that leader are unknown here. To keep the lease valid across a change, renew with new voters
-// before they are added.
+// SetVoters sets the voters whose grants count toward the lease. Pass the voters of the newest Raft
+// configuration, even if it is not committed yet. Never pass a configuration that a later Raft leader wrote,
+// because this Holder does not know what those voters have promised that leader.
+//
+// Adding a voter can raise the quorum. To keep the lease valid, obtain a grant from the new node before it
+// becomes a voter.
 func (h *Holder) SetVoters(ids []string) {
 	if !slices.Equal(h.voters, ids) {
 		h.voters = slices.Clone(ids)
 	}
 }
 
-// Answered records that a node has granted a renewal that was sent at the given time. Unlike
-// [Holder.Granted], it assumes the timing that was passed to [NewHolder].
+// Answered records that a node has granted a lease renewal that was sent at the given time. It assumes that the
+// node granted the lease duration that this Holder was created with. For any other duration, use
+// [Holder.Granted].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
 // Granted records that a node, voter or not, has granted a renewal that was sent at the given time. The
@@ -58,9 +65,12 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	}
 }
 
-// Promised records that a node's grant of the lease counts until the given time, from which the caller has
-// already subtracted the safety margin. Call it instead of Granted for a voter that has its own timing,
-// such as the archive voter. An earlier grant that expires later still counts.
+// Promised records that a node has granted the lease until the given time. The caller must already have
+// subtracted the safety margin from that time. If an earlier grant from the node expires later, that grant
+// still counts.
+//
+// Promised is meant for a voter that chooses its own lease duration, such as the archive. For other nodes, use
+// [Holder.Granted].
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -70,8 +80,8 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike stops counting a voter's grant toward the lease. Call it before allowing that voter to support
-// another candidate early.
+// Strike stops counting a voter's grant toward the lease. Call it before releasing that voter from a grant that
+// has not expired, because the voter may then support another candidate.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
@@ -91,13 +101,13 @@ func (h *Holder) Resign() { h.resigned = true }
 // node's term ends.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the lease expires: the latest time up to which the grants of a quorum count. A grant
-// counts for Lease − Margin after its renewal was sent. Until returns [Forever] for a sole voter, and zero if
-// there is no lease.
+// Until returns when the lease expires, which is when the unexpired grants stop forming a quorum. A grant
+// counts for the lease duration minus the safety margin, from when its renewal was sent. Until returns
+// [Forever] for a sole voter, and zero if there is no lease.
 //
-// With several voters, the lease never extends further from now than [Voter.Record] of this node, which is
-// how long [Voter.Deposed] makes candidates wait. Only the archive voter grants a longer lease, and it is not
-// a quorum by itself.
+// With several voters, the remaining lease never exceeds the maximum lease duration that this node has stored
+// on disk ([Voter.Record]). After this node's term ends, waiting for that maximum therefore outlasts the lease.
+// Only the archive, when it votes, grants a longer lease, and it is not a quorum by itself.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -120,11 +130,12 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the lease timing behind the deadline [Holder.Until]. No other primary can start before that
-// deadline plus the returned Margin.
+// Timing returns the lease duration and safety margin that apply to the current lease. No other primary can
+// start before the lease's deadline ([Holder.Until]) plus the returned Margin.
 //
-// Among the voters' grants that last at least until the deadline, it picks the one with the shortest lease.
-// If there is none, it returns the timing that was passed to [NewHolder].
+// Voters may have granted different durations. Timing ignores grants that expire before the deadline, and picks
+// the shortest duration among the rest. If no grant remains, it returns the timing that was passed to
+// [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

@@ -73,11 +73,14 @@ func TestHolderKeepsLeaseWhileVotersCome(t *testing.T) {
 
 // step is one event at a voter, with the expected result.
 type step struct {
-	at   time.Duration
-	op   string // renew, ask, fenced, primary or deposed
-	arg  uint64 // epoch
-	last uint64 // for "ask": the epoch of the last primary
-	want string // ok, no, refuse, or how long to wait
+	at  time.Duration
+	op  string // renew, ask, fenced, primary or deposed
+	arg uint64 // epoch
+	// last is the previous primary's epoch, which a step passes to Voter.Ask.
+	last uint64
+	// want is the expected result: "ok" if the voter agrees, "no" if it denies a renewal, "refuse" if it
+	// rejects a candidate, or how long a candidate must wait. It is empty for events without a result.
+	want string
 }
 
 func TestVoter(t *testing.T) {
@@ -171,8 +174,8 @@ func TestVoterRefusesLongerLease(t *testing.T) {
 	}
 }
 
-// TestNeverBoth checks with random timings that, with two voters, the primary's lease expires before the
-// other voter grants a position request.
+// TestNeverBoth checks that a voter never supports a new candidate while the primary's lease is still valid. It
+// uses two voters and random message delays.
 func TestNeverBoth(t *testing.T) {
 	held, answered := 0, 0 // how often the lease was valid, and how often the voter accepted the candidate
 	err := quick.Check(func(sent, delay, pause uint16) bool {

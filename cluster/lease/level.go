@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Level is one step of adaptive timing. A higher level survives longer stalls and takes longer to replace a host
-// that has crashed.
+// Level is a preset of the lease duration, renewal interval and safety margin. A higher level has a longer
+// lease. It survives longer stalls, but takes longer to replace a primary that has crashed.
 type Level int
 
-// The levels, from the shortest lease to the longest.
+// The timing levels are presets for the primary's lease, listed from the shortest lease to the longest.
 const (
 	LevelLAN Level = iota
 	LevelMedium

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Timing is the duration of a lease, with its renewal interval and margin. Nodes need not agree on it: each renewal
-// states its duration.
+// Timing is the duration of a lease, with its renewal interval and safety margin. Nodes need not agree on the
+// timing, because each renewal states the duration that it requests.
 type Timing struct {
 	Renewal time.Duration // how often a primary renews its lease; 100 ms at LevelLAN
 	Lease   time.Duration // how long a voter supports no other candidate after a renewal; 600 ms at LevelLAN
@@ -22,7 +22,9 @@ func (t Timing) Shortened(lease time.Duration) Timing {
 		return t
 	}
 	short := LevelOf(lease).Timing()
-	if lease < short.Lease { // Shorter than LevelLAN's lease: use a sixth of the lease for both values, as LevelLAN does.
+	// The lease is shorter than the shortest preset, LevelLAN. Keep that preset's proportions: the renewal
+	// interval and the margin are each a sixth of the lease.
+	if lease < short.Lease {
 		short.Renewal, short.Margin = lease/6, lease/6
 	}
 	short.Lease = lease
@@ -32,8 +34,8 @@ func (t Timing) Shortened(lease time.Duration) Timing {
 // ErrTiming is wrapped by the error that [Timing.Validate] returns.
 var ErrTiming = errors.New("inconsistent timing settings")
 
-// Validate returns an error unless a primary can hold a lease with this timing. Two renewals must fit
-// before the margin starts, so that one may be lost.
+// Validate returns an error unless a primary can hold a lease with this timing. The lease duration minus the
+// safety margin must cover two renewal intervals, so that the lease survives one lost renewal.
 func (t Timing) Validate() error {
 	if t.Renewal <= 0 || t.Margin < 0 || t.Lease < t.Margin+2*t.Renewal {
 		return fmt.Errorf("%w: lease %v must be at least margin %v plus two renewals of %v", ErrTiming, t.Lease, t.Margin,

@@ -5,50 +5,60 @@ import (
 	"time"
 )
 
-// Voter is the side of the lease that grants renewals. Each grant is a promise to support no other
-// candidate until the lease expires. Every node has one Voter for the lifetime of its process, including
-// the primary.
+// Voter is the side of the lease that grants renewals. Each grant is a promise to support no other candidate
+// until the lease expires. Every node, including the primary, has one Voter for the lifetime of its process.
 //
-// The voter's "record" is the longest lease duration that it may grant. The record must be on disk before
-// the first such grant, because a restarted voter has forgotten its grants and waits for the recorded
-// duration instead. The caller stores the record: see [Voter.NextRecord].
+// The voter's "record" is the longest lease duration that it may grant. A restarted voter has forgotten its
+// grants, so it makes candidates wait for the recorded duration instead. A longer duration must therefore be on
+// disk before the voter grants it. The caller stores the record: see [Voter.NextRecord].
 type Voter struct {
-	timing       Timing        // the configured timing; this voter may always grant a lease of timing.Lease
-	promised     uint64        // highest candidate epoch that Ask has accepted; lower epochs are refused
-	started      time.Duration // process start time
-	heldUntil    time.Duration // candidates must wait until then, because a granted lease may still be valid
-	fenced       uint64        // highest epoch in which no primary can write any more
-	primaryEpoch uint64        // this node's epoch while it may write; otherwise 0
+	// timing is the configured timing. The voter may grant a lease of up to timing.Lease without first storing
+	// that duration on disk.
+	timing   Timing
+	promised uint64        // highest candidate epoch that Ask has accepted; lower epochs are refused
+	started  time.Duration // process start time
+	// heldUntil is the time until which candidates must wait, because a lease that this voter granted may still
+	// be valid.
+	heldUntil time.Duration
+	fenced    uint64 // highest epoch in which no primary can write any more
+	// primaryEpoch is this node's epoch while it is primary, and 0 otherwise.
+	primaryEpoch uint64
 
-	record time.Duration // the longest lease duration that this voter may grant now
-	// needed maps each lease duration above timing.Lease that is in use to the time when that use ends. Until
-	// then, the maximum duration stored on disk must not fall below it.
+	// record is the longest lease duration that this voter may currently grant. It exceeds the configured
+	// duration only if the longer value is recorded on disk.
+	record time.Duration
+	// needed keeps the maximum lease duration on disk from being lowered too early. Each key is a duration,
+	// longer than the configured one, that a recent renewal or a wait relies on. The value is the time until
+	// which the stored maximum must cover that duration.
 	needed map[time.Duration]time.Duration
 }
 
-// NewVoter returns the voter of a process that started at the given time. promised is the highest epoch
-// that the node has ever promised, as read from disk.
+// NewVoter returns the voter of a process that started at the given time. The promised argument is the highest
+// candidate epoch that the node has ever accepted, as read from disk.
 func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 	return &Voter{timing: timing, promised: promised, started: started, heldUntil: started + timing.Lease,
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
 }
 
-// Restore sets the maximum lease duration that the process found on disk, and extends the startup wait to
-// that duration. Call it before any other method.
+// Restore tells the voter the longest lease duration that it was allowed to grant before the process restarted,
+// as read from disk. Such a lease may still be valid, so the voter makes candidates wait that long from the
+// process's start. Call Restore before any other method.
 func (v *Voter) Restore(record time.Duration) {
 	v.Recorded(record)
 	v.hold(v.started, v.record)
 }
 
-// Record returns the longest lease that the voter may promise now.
+// Record returns the longest lease duration that the voter may currently grant. That is the duration recorded
+// on disk, but at least the configured one.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns the given lease duration, capped at [Voter.Record], the maximum that is stored on disk. As a
-// side effect, the next [Voter.NextRecord] asks for the full duration to be stored.
+// Limit returns the given lease duration, capped at the maximum that this node has stored on disk
+// ([Voter.Record]). It also notes the uncapped duration, so that [Voter.NextRecord] tells the caller to raise
+// the stored maximum.
 //
-// A voter calls it for each renewal that it receives. A primary calls it on its own Voter for each renewal
-// that it sends, and requests no more than the result. So when a former primary waits for the stored
-// duration, after [Voter.Deposed] or a restart, its own lease has expired by the end.
+// A voter calls Limit for each renewal that it receives. A primary calls Limit on its own Voter for each
+// renewal that it sends, and requests no more than the result. A primary's lease is thus never longer than its
+// stored maximum. After a restart or the end of its term, waiting for that maximum outlasts the lease.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -56,12 +66,14 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the maximum lease duration that the caller should store on disk. That is at least floor,
-// and enough for every promise, request and wait that has not expired. Only one write may be in progress at a
-// time.
+// NextRecord returns the maximum lease duration that the caller should store on disk. The result is at least
+// the floor argument and the configured duration. It also covers each unexpired lease that this node has
+// granted or been asked for, and any time for which candidates must still wait. Only one write may be in
+// progress at a time.
 //
-// If the result is lower than [Voter.Record], it takes effect immediately. If it is higher, it takes effect
-// when the caller has stored it and calls [Voter.Recorded].
+// If the result is below the current maximum ([Voter.Record]), the voter stops granting longer leases
+// immediately. If the result is higher, the voter grants the longer lease only after the caller has stored it
+// and called [Voter.Recorded].
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -72,12 +84,12 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Recorded allows the voter to grant leases up to the given duration. Call it once the result of the last
-// [Voter.NextRecord] is on disk.
+// Recorded allows the voter to grant leases up to the given duration. Call it after storing that duration on
+// disk. The duration must be the latest result of [Voter.NextRecord].
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need makes NextRecord return at least lease until the time now+lease. A voter that restarts meanwhile then
-// finds that duration on disk and waits long enough.
+// need notes that a lease of the given duration starts now. Until that lease expires, NextRecord keeps the
+// maximum duration on disk at least as long. A voter that restarts meanwhile then waits long enough.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -94,9 +106,10 @@ func (v *Voter) hold(now, lease time.Duration) {
 // one. The node must not accept or acknowledge anything from a lower epoch.
 func (v *Voter) Promised() uint64 { return v.promised }
 
-// Renew handles a primary's renewal and reports whether the voter grants it. It refuses an epoch that is
-// fenced or lower than [Voter.Promised]. It also refuses a lease longer than [Voter.Record], which is how
-// long it would wait after a restart.
+// Renew handles a primary's request to renew its lease, and reports whether the voter grants it. The voter
+// refuses if it has accepted a candidate with a higher epoch, or has been told that writes in this epoch have
+// stopped. It also refuses a lease longer than the maximum stored on disk ([Voter.Record]), because after a
+// restart it would wait only for that maximum.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -105,19 +118,20 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary records that this node is primary in an epoch. [Voter.Ask] then accepts no candidate until
-// Deposed is called, or Fenced is called for this epoch or a higher one.
+// BecomePrimary records that this node is primary in an epoch. The voter then supports no candidate until it is
+// told that the term has ended, through [Voter.Deposed] or [Voter.Fenced].
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Deposed records that this node's term as primary has ended while some databases may still be writable.
-// Candidates must then wait for the duration [Voter.Record], which outlasts every lease that this node has
-// requested.
+// Deposed records that this node's term as primary has ended while some databases may still be writable. The
+// voter then makes candidates wait for the longest lease duration that it may grant. That wait outlasts every
+// lease that this node has requested.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
 }
 
-// Fenced records a primary's notice that nothing can be written in epoch or any lower one.
+// Fenced records a primary's notice that writes have stopped permanently in the given epoch and in all lower
+// epochs.
 func (v *Voter) Fenced(epoch uint64) {
 	v.fenced = max(v.fenced, epoch)
 	if v.primaryEpoch <= epoch {
@@ -131,15 +145,21 @@ func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 
 // Decision is a voter's decision on a candidate's request for its database positions.
 type Decision struct {
-	Answer bool          // granted: the caller stores the promised epoch durably, then responds
-	Refuse bool          // rejected, because the voter has already accepted a higher epoch
-	Wait   time.Duration // if neither is set: retry after this long, or after the next call to Voter.Fenced
+	// Answer is true if the voter accepts the candidate. The caller must store the candidate's epoch durably,
+	// and then send the candidate its database positions.
+	Answer bool
+	// Refuse is true if the voter rejects the candidate, because it has already accepted a higher epoch.
+	Refuse bool
+	// Wait is set if the voter neither accepts nor rejects the candidate yet. The caller asks again after this
+	// long, or after the next call to [Voter.Fenced].
+	Wait time.Duration
 }
 
-// Ask decides whether the voter may report its database positions to the candidate for epoch. The term
-// argument is the epoch of the last primary before that candidate, or zero if there was none. If the
-// decision is Answer, the voter refuses renewals for lower epochs from then on. The caller must make that
-// durable before it responds.
+// Ask decides whether the voter may support a candidate by reporting its database positions. The epoch argument
+// is the candidate's epoch. The term argument is the epoch of the previous primary, or zero if there was none.
+//
+// Once the voter accepts the candidate, it refuses lease renewals for lower epochs. The caller must store the
+// candidate's epoch on disk before it responds, so that the refusal survives a restart.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

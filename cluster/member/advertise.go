@@ -13,11 +13,12 @@ import (
 // lookupTimeout limits the DNS lookup of this host's name.
 const lookupTimeout = 2 * time.Second
 
-// advertised returns the address at which other nodes reach this node. If an address is given, it returns
-// that one, with the bound port in place of port 0. Otherwise it returns the bound address.
+// advertised returns the address at which other nodes reach this node. If an address is configured, it returns
+// that address, with the bound port in place of port 0. Otherwise it returns the address that the listener is
+// bound to.
 //
-// If the bound IP is unspecified (0.0.0.0), the host name replaces it. If the name does not resolve, or
-// resolves to a loopback address as on a default Debian, the host's IP address replaces it instead.
+// If the listener is bound to all interfaces (0.0.0.0), the host name replaces the IP address. If the name does
+// not resolve, or resolves to a loopback address as on a default Debian, the host's IP address is used instead.
 func advertised(ctx context.Context, given string, bound *net.TCPAddr) (string, error) {
 	port := strconv.Itoa(bound.Port)
 	if given != "" {
@@ -55,7 +56,7 @@ func resolvesToNonLoopback(ctx context.Context, name string) bool {
 // hostIP returns the source address of this host's outgoing connections. Without a route it returns an
 // interface's global unicast address, preferring IPv4, or else 127.0.0.1.
 func hostIP() (netip.Addr, error) {
-	// No packet is sent: the kernel only chooses a route.
+	// Dialing UDP sends no packet. The kernel only chooses a route and a source address.
 	if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil {
 		at := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 		if err := conn.Close(); err != nil {

@@ -22,8 +22,8 @@ func (m *Member) Call(ctx context.Context, node, method string, in, out any) err
 	return m.CallParts(ctx, node, method, in, nil, out)
 }
 
-// CallParts calls an RPC method on a member whose response may arrive in parts, as [rpc.Client.CallParts]
-// does.
+// CallParts calls an RPC method on a member. The response may arrive in parts, each of which goes to the part
+// callback; see [rpc.Client.CallParts].
 func (m *Member) CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error {
 	address := m.HostPort(node)
 	if address == "" {
@@ -32,8 +32,9 @@ func (m *Member) CallParts(ctx context.Context, node, method string, in any, par
 	return DecodeError(m.Client.CallParts(ctx, mux.At(node, address), method, in, part, out))
 }
 
-// Subscribe calls a long-running method of a member, as [rpc.Client.Subscribe] does. A token rotation waits
-// for running CallParts calls to finish, but not for subscriptions.
+// Subscribe calls a long-running RPC method on a member and streams the response to the part callback. When the
+// connection is replaced, as in a token rotation, the call restarts on the new connection. See
+// [rpc.Client.Subscribe].
 func (m *Member) Subscribe(ctx context.Context, node, method string, in any, part func(body []byte)) error {
 	address := m.HostPort(node)
 	if address == "" {
@@ -48,8 +49,8 @@ func (m *Member) CallAddress(ctx context.Context, address, method string, in, ou
 	return DecodeError(m.Client.Call(ctx, address, method, in, out))
 }
 
-// Handle registers the handler for incoming connections of an ALPN protocol. from is the remote node's ID.
-// The handler owns the connection.
+// Handle registers the handler for incoming connections of an ALPN protocol. The handler receives the
+// connection, which it then owns, and the remote node's ID.
 func (m *Member) Handle(alpn string, handler func(conn net.Conn, from string)) {
 	m.Mux.Handle(alpn, func(conn *mux.Conn) { handler(conn, conn.Peer()) })
 }
@@ -63,8 +64,8 @@ func (m *Member) Dial(ctx context.Context, node, alpn string) (net.Conn, error) 
 	return m.Mux.Dial(ctx, mux.At(node, address), alpn)
 }
 
-// Method adapts a typed function to an [rpc.Method]. It decodes the request, and attaches wire codes to
-// known errors.
+// Method adapts a typed function to an [rpc.Method]. It decodes the JSON request. If the function returns a
+// known sentinel error, Method adds an error code from which the calling node restores the sentinel.
 func Method[In, Out any](f func(ctx context.Context, from string, in In) (Out, error)) rpc.Method {
 	return func(ctx context.Context, from string, body []byte) (any, error) {
 		var in In
@@ -87,10 +88,10 @@ func (m *Member) Know(method string) {
 // Empty is a request or response without content.
 type Empty struct{}
 
-// AllKnow checks that the other members support a feature, by calling a method that [Member.Know] registers.
-// It returns an error if a member runs a version that lacks the method. The cant argument completes the
-// message "runs an older lsnode, which ...". Unreachable members are ignored: when they return, they either
-// catch up or report that they need an upgrade.
+// AllKnow checks that the other members support a feature, by calling a no-op RPC method that only supporting
+// versions have (see [Member.Know]). It returns an error if a member lacks the method. The last argument
+// describes the missing feature in that error, for example "does not support token rotation". Unreachable
+// members are ignored: when they return, they either catch up or report that they need an upgrade.
 func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -100,9 +101,9 @@ func (m *Member) AllKnow(ctx context.Context, method, cant string) error {
 	})
 }
 
-// EachKnows checks that every other member supports a feature, by calling a method that [Member.Know]
-// registers. Unlike [Member.AllKnow], it also fails if a member is unreachable. Use it before proposing a
-// command that would make an older version exit.
+// EachKnows checks that every other member supports a feature, by calling an RPC method that only supporting
+// versions have. Unlike [Member.AllKnow], it also fails if a member is unreachable. Use it before proposing a
+// Raft command that would make an older version exit.
 func (m *Member) EachKnows(ctx context.Context, method string) error {
 	return m.AskMembers(ctx, m.State().Members(), method, func(n state.Node, err error) error {
 		switch {
@@ -119,8 +120,8 @@ func (m *Member) EachKnows(ctx context.Context, method string) error {
 	})
 }
 
-// AskMembers calls a method concurrently on the given nodes, except this one. It calls the verdict function
-// with each node and its error, and joins the errors that verdict returns.
+// AskMembers calls an RPC method concurrently on the given nodes, skipping the local node. It passes each node
+// and the result of its call to the verdict function, and joins the errors that the function returns.
 func (m *Member) AskMembers(ctx context.Context, nodes []state.Node, method string,
 	verdict func(state.Node, error) error) error {
 	ctx, cancel := context.WithTimeout(ctx, m.Timing().Lease+time.Second)

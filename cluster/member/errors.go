@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is]. Those listed in errorsByCode also match when the request
-// was forwarded to another node.
+// Errors that callers can test with [errors.Is]. Those listed in errorsByCode also match when another node
+// returns them over RPC. If such an error wraps several of them, only one survives the RPC.
 var (
-	// ErrNoPrimary means that the request needs a primary and did not reach one: no leader is known, or the
-	// node that handled it is not primary. The call may be retried.
+	// ErrNoPrimary means that no primary can handle the request at the moment. Usually no leader is known, or
+	// the node that received the request is not primary. The call may be retried.
 	ErrNoPrimary = errors.New("no node is primary at the moment")
 	// ErrUnknownNode means that no member has the given name or ID.
 	ErrUnknownNode = state.ErrUnknownNode
@@ -30,15 +30,15 @@ var (
 	// ErrUnreachable means that a node or the archive voter cannot be reached, for example because it does not
 	// respond or its address is unknown.
 	ErrUnreachable = errors.New("the node does not respond")
-	// ErrSoleVoter means that this node is the only voter and no member can replace it.
+	// ErrSoleVoter means that this node is the only voter, so it has no successor as primary.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
 	// ErrIsPrimary means that the given node is the primary, which can neither be removed nor be the target of
 	// a switchover.
 	ErrIsPrimary = errors.New("the node is primary")
 	// ErrRemoved means that this node is no longer a member.
 	ErrRemoved = errors.New("the node has been removed from the cluster")
-	// ErrDropped means that the cluster was recovered from a lost quorum without this node. The node rejoins
-	// the next time it is opened.
+	// ErrDropped means that this node must join the cluster again, typically because "lsnode recover" rebuilt
+	// the cluster without it. The node rejoins the next time it is opened.
 	ErrDropped = errors.New("the cluster was recovered without this node")
 	// ErrTwin means that another process with this node's identity is running, because the data directory was
 	// copied, for example with a virtual machine.
@@ -58,11 +58,11 @@ var (
 	ErrInvalid = state.ErrInvalid
 )
 
-// errNotLeader means that the request must be sent to another node.
+// errNotLeader means that the node is not the Raft leader, so the request must be sent to another node.
 var errNotLeader = errors.New("the node is not the leader")
 
-// errorsByCode returns the errors that still match in [errors.Is] after an RPC, keyed by the code that is
-// sent for each.
+// errorsByCode returns the sentinel errors that survive an RPC, so that the calling node can test for them with
+// [errors.Is]. Each key is the error code that is sent in the response.
 func errorsByCode() map[string]error {
 	return map[string]error{
 		"no-primary":    ErrNoPrimary,
@@ -86,7 +86,8 @@ func errorsByCode() map[string]error {
 	}
 }
 
-// encodeError converts a known error to an RPC error with its wire code. It returns other errors unchanged.
+// encodeError converts an error that wraps a sentinel from errorsByCode to an RPC error with that sentinel's
+// code. It returns other errors unchanged.
 func encodeError(err error) error {
 	if err == nil {
 		return nil

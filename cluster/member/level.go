@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Timing returns the timing in force on this node. That is the configured timing if it is fixed, and
-// otherwise the timing of the cluster's current level.
+// Timing returns the lease and Raft timeouts in force on this node. If the node's timing is fixed, those are
+// the configured values. With automatic timing, they follow the preset ([lease.Level]) that the cluster
+// currently uses.
 func (m *Member) Timing() Timing {
 	if newest, ok := m.State().Timing(); ok {
 		return m.config.Timing.At(newest.Level)
@@ -16,9 +17,9 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease notes the lease duration that a primary has requested. If the replicated state records no timing
-// level, a node with automatic timing derives its level from this duration. That is the case in a cluster
-// with older binaries, for example.
+// AdoptLease notes the lease duration that a primary has requested. A node with automatic timing normally reads
+// its timing preset ([lease.Level]) from the replicated state. The state may record no preset, for example in a
+// cluster with older binaries. The node then derives the preset from this duration.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -17,9 +17,9 @@ type Machine struct {
 	current atomic.Pointer[state.State]
 	changed *notify.Notifier
 	logger  *slog.Logger
-	// failed is set once, when the machine meets an entry or snapshot from a newer version. From then on the
-	// machine applies nothing and takes no snapshot. The unreadable data thus stays in the log until this node
-	// is upgraded.
+	// failed holds the error that stopped this Raft state machine. It is set once, when a log entry or snapshot
+	// comes from a newer lsnode. From then on the state machine applies nothing and takes no snapshot. The
+	// unreadable data thus stays in the Raft log until this node is upgraded.
 	failed    atomic.Pointer[error]
 	onFailure func(error) // if not nil, called when an entry or snapshot requires a newer version
 }
@@ -32,7 +32,7 @@ type Result struct {
 	Err   error  // why the command was rejected
 }
 
-// NewMachine returns a Machine with an empty state. It notifies changed after every update.
+// NewMachine returns a Machine with an empty state. The Machine signals the given notifier after every update.
 func NewMachine(changed *notify.Notifier, logger *slog.Logger) *Machine {
 	m := &Machine{changed: changed, logger: logger}
 	m.current.Store(state.New())
@@ -82,7 +82,8 @@ func (m *Machine) Restore(snapshot []byte) error {
 	return nil
 }
 
-// fail stops the machine permanently, and returns an error that wraps both the given cause and ErrUpgrade.
+// fail stops the Raft state machine permanently, and returns an error that wraps both the given cause and
+// ErrUpgrade.
 func (m *Machine) fail(why error) error {
 	err := fmt.Errorf("%w; %w", why, ErrUpgrade)
 	m.failed.Store(&err)
@@ -95,7 +96,7 @@ func (m *Machine) fail(why error) error {
 // State returns the current state.
 func (m *Machine) State() *state.State { return m.current.Load() }
 
-// Failure returns the error that stopped the machine, or nil.
+// Failure returns the error that stopped the Raft state machine, or nil.
 func (m *Machine) Failure() error {
 	if err := m.failed.Load(); err != nil {
 		return *err

@@ -23,10 +23,12 @@ import (
 
 // Config identifies a node and configures how other nodes reach it.
 type Config struct {
-	DataDir   string
-	Name      string
-	Listen    string
-	Advertise string // defaults to the listen address or the host's name
+	DataDir string
+	Name    string
+	Listen  string
+	// Advertise is the address at which other nodes reach this node. It defaults to the listen address, or to
+	// the host's name or IP address if the node listens on all interfaces.
+	Advertise string
 	HTTPAddr  string
 	Version   string
 	Peers     []string // nodes that may know the members' addresses, in the formats of package discover
@@ -45,18 +47,20 @@ type Member struct {
 	id      atomic.Pointer[string] // the cluster ID; "" until the node belongs to a cluster
 	Machine *Machine               // the Raft state machine
 	Life    string                 // random ID that distinguishes this process from others with the same identity
-	// wakes the callers of Changed; notified when the state, role, members, liveness, timing or tokens change
+	// changed wakes the goroutines that wait on [Member.Changed]. It is signaled when the replicated state,
+	// this node's role, the members, their liveness, the timing or the tokens change.
 	changed   notify.Notifier
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// adopted is the lease.Level that AdoptLease last derived from a primary's lease. It applies while the
-	// replicated state records no level.
+	// adopted is the timing preset (a lease.Level) that matches the lease duration last passed to AdoptLease.
+	// It applies while the replicated state records no preset.
 	adopted atomic.Int32
 	// rejoined tracks the nodes that "lsnode recover" excluded and that have since joined again.
 	rejoined rejoined
 
-	// Start sets the fields from keys to Raft, and Serve sets stop. They do not change afterwards.
+	// The Start method sets keys, advertise, Mux, Server, Client and Raft. The Serve method sets stop. These
+	// fields do not change afterwards.
 	keys      *secure.Keyring
 	advertise string
 	Mux       *mux.Mux
@@ -66,14 +70,15 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// confirmed holds the epochs that the local replicated state must reach to count as up to date. It is nil
-	// until Confirm is called. Guarded by mu.
+	// confirmed holds the epoch counter and the primary's epoch that the cluster is known to have reached. The
+	// local replicated state counts as up to date once it has reached both. The field is nil until Confirm is
+	// called. Guarded by mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }
 
-// New returns a Member with the node ID self and the cluster ID id, which is empty if the node has no
-// cluster yet.
+// New returns the Member for the local node. The self argument is the node's ID. The id argument is the cluster
+// ID, which is empty if the node has no cluster yet.
 func New(config Config, self, id string) *Member {
 	m := &Member{config: config, logger: config.Logger, self: self, Life: identity.NewID(), removed: make(chan struct{})}
 	m.id.Store(&id)
@@ -82,8 +87,8 @@ func New(config Config, self, id string) *Member {
 	return m
 }
 
-// Start opens the port and starts Raft, authenticating with the given keyring. The node does not vote until
-// ready is closed.
+// Start opens the cluster port and starts Raft, authenticating with the given keyring. The node takes no part
+// in Raft until the ready channel is closed.
 func (m *Member) Start(ctx context.Context, keys *secure.Keyring, ready <-chan struct{}) (err error) {
 	m.keys = keys
 	m.Mux, err = mux.Listen(ctx, mux.Config{Listen: m.config.Listen, Keyring: keys,
@@ -169,8 +174,8 @@ func (m *Member) State() *state.State { return m.Machine.State() }
 // liveness. To avoid missing a change, call it before reading those.
 func (m *Member) Changed() <-chan struct{} { return m.changed.Next() }
 
-// Await blocks until done returns true for the state, checking after each change. It returns ctx's error if
-// ctx is done first.
+// Await blocks until the done callback returns true for the replicated state, checking after each change. It
+// returns ctx's error if ctx is done first.
 func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error {
 	for changed := m.Changed(); !done(m.State()); changed = m.Changed() {
 		select {
@@ -194,8 +199,8 @@ func (m *Member) NameOf(id string) string {
 	return id
 }
 
-// Patience returns the timeout for cluster operations, such as a candidate's position requests or a request
-// to the leader.
+// Patience returns the timeout for cluster operations, such as a request to the leader or a candidate's query
+// of the voters.
 func (m *Member) Patience() time.Duration { return 4*m.Timing().Lease + 10*time.Second }
 
 // Removed returns a channel that is closed once this node is removed or cannot continue as a member.
@@ -243,8 +248,8 @@ func (m *Member) Tokens() []secure.Token {
 // Notify wakes the goroutines that are waiting on [Member.Changed].
 func (m *Member) Notify() { m.changed.Notify() }
 
-// JoinBy records the peers through which this node joins. They are its only contacts if it is removed
-// before it receives the Raft configuration.
+// JoinBy records the peers through which this node joins, so that it can contact them later. If the node is
+// removed before it receives the Raft configuration, it may know no other members.
 func (m *Member) JoinBy(peers []string) { m.joinedBy.Store(&peers) }
 
 // Belong sets the ID of the cluster that this node belongs to.

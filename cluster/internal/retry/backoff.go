@@ -13,14 +13,15 @@ const (
 	maxDelay = time.Second
 )
 
-// Backoff is a delay that doubles with each failed attempt. The zero value is ready to use.
+// Backoff is a retry delay that doubles with each failed attempt, up to maxDelay. The zero value is ready to
+// use.
 type Backoff struct{ next time.Duration }
 
 // Reset restores the minimum delay. Call it after a successful attempt.
 func (p *Backoff) Reset() { p.next = 0 }
 
-// Wait blocks until the next attempt is due, ctx is done, or the optional changed channel is closed. Only
-// the first channel is used.
+// Wait blocks until the next attempt is due or ctx is done. The caller may pass one channel, and closing it
+// ends the wait early. Any further channels are ignored.
 func (p *Backoff) Wait(ctx context.Context, changed ...<-chan struct{}) {
 	p.next = min(max(2*p.next, minDelay), maxDelay)
 	var wake <-chan struct{}
