@@ -2,28 +2,31 @@ package state
 
 import "fmt"
 
-// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions exit on
-// reading the related Raft commands, so it is set only once all members support it.
+// ArchiveVote configures the archive as the third voter of a two-host cluster. Older versions exit on reading
+// the related Raft commands, so the leader enables it only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
-	// ID and Key are the archive voter's ID and the encryption key of its record. They are empty while no
-	// archive voter exists.
+	// ID is the Raft server ID under which the archive votes. Key encrypts the voting state that is stored in
+	// the archive. Both are empty until [MakeVoter] sets them, and after the voter is removed.
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }
 
-// SetArchiveVote enables or disables the archive's vote.
+// SetArchiveVote is the command that sets whether the archive should act as the third Raft voter of a two-host
+// cluster.
 type SetArchiveVote struct {
 	Wanted bool `json:"wanted"`
 }
 
-// MakeVoter records the archive voter's ID and key. An empty ID removes the voter.
+// MakeVoter is the command that records the ID and encryption key with which the archive acts as a Raft voter.
+// An empty ID removes that voter from the state.
 type MakeVoter struct {
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }
 
-// ArchiveVoter returns the archive vote configuration, or the zero value if it was never set.
+// ArchiveVoter returns the settings for using the archive as the third Raft voter, or the zero value if they
+// were never set.
 func (s *State) ArchiveVoter() ArchiveVote {
 	if s.ArchiveVote == nil {
 		return ArchiveVote{}

@@ -17,10 +17,12 @@ import (
 // returns [ErrVersion] for it and the node stops.
 const CommandVersion = 1
 
-// MaxHistory limits the number of retained terms and MaxStarts the total number of their start positions,
-// so that the history fits in one message. Older terms are dropped unless they hold the newest start
-// position of some database. A replica whose log ends before the retained history is repaired by comparing
-// pages.
+// Limits on the history of primaries, so that it fits in one network message. MaxHistory limits the number of
+// terms (one per primary). Each term stores a start position per database, and MaxStarts limits the total of
+// those.
+//
+// Terms beyond the limits are dropped, oldest first, unless they hold the newest start position of some
+// database. A replica whose log ends before the retained history is repaired by comparing pages.
 const (
 	MaxHistory = 512
 	MaxStarts  = 20_000
@@ -82,13 +84,17 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase registers a database. If Epoch is set, it also starts the database empty in that epoch's term,
-// unless the term already has a start position for it. If Epoch is zero and File is set, it only records the
-// file name and registers nothing.
+// AddDatabase is the command that registers a database.
+//
+// If Epoch is set, it must be the current primary's epoch. The command then also records that the database
+// starts empty in that epoch, unless a start position is already recorded there.
+//
+// If Epoch is zero and File is set, the command only records the file name and registers nothing.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is the database's file name on every node. Older binaries ignore it and register the database.
+	// File is the database's file name on every node. Older binaries ignore this field, so they register the
+	// database even if the command is meant only to record the file name.
 	File string `json:"file,omitempty"`
 }
 
@@ -97,15 +103,18 @@ type RemoveDatabase struct {
 	Name string `json:"name"`
 }
 
-// Candidacy allocates the next epoch, above Floor, to a node that wants to become primary.
+// Candidacy is the command that allocates a new epoch to a node that wants to become primary. The new epoch is
+// higher than all earlier epochs and higher than the Floor field.
 type Candidacy struct {
 	Node  string `json:"node"`
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// Promote makes the node of the newest candidacy the primary. Start holds the position from which each
-// database continues. A zero position is recorded only if no earlier term has started that database.
-// Otherwise it is ignored, so that an empty replica cannot make existing data count as diverged.
+// Promote is the command that makes the newest candidate the primary. Start holds the position from which the
+// new primary continues each database.
+//
+// A zero position in Start is ignored if the database already has a history. Otherwise, promoting a node with
+// an empty replica would make the data on all other nodes count as diverged.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
@@ -137,9 +146,9 @@ func (c Command) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Apply applies a Raft log entry and returns the new state and its epoch counter, which for a candidacy is
-// the allocated epoch. If the command is rejected, it returns s unchanged and the reason. The result
-// depends only on the arguments.
+// Apply applies a Raft log entry and returns the new state and that state's Epoch field. For a [Candidacy]
+// command, this is the epoch allocated to the candidate. If the command is rejected, Apply returns s unchanged
+// and an error. The result depends only on the arguments.
 func Apply(s *State, entry []byte) (*State, uint64, error) {
 	c, err := decodeCommand(entry)
 	if err != nil {
@@ -215,7 +224,8 @@ func (s *State) apply(c Command) error {
 	case c.Promote != nil:
 		return s.promote(*c.Promote)
 	case c.RaiseEpoch != nil:
-		// Raising the counter invalidates a pending candidacy, because promote compares epochs.
+		// If this raises the epoch, a pending candidate can no longer be promoted, because a promotion must
+		// name the state's current epoch.
 		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor)
 		return nil
 	case c.Archive != nil:
@@ -326,11 +336,11 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// startDatabase starts a database from the zero position in the newest term, unless that term already has a
-// start position for it. It returns ErrStaleEpoch if epoch is not that of the newest term.
+// startDatabase records that the current primary starts a database empty, unless that primary already has a
+// start position for it. It returns ErrStaleEpoch if epoch is not the current primary's epoch.
 //
-// This can invalidate positions that a newer candidate has already collected. That is safe, because the
-// candidate's promotion checks its positions against the timeline again.
+// Earlier commits to the database then count as diverged, although a newer candidate may already plan to
+// continue from them. That is safe, because the promotion validates the candidate's positions again.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -383,8 +393,9 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// The new primary has no data for a database that an earlier term started. Record no start position, so
-			// that the data stays valid if a node that has it returns.
+			// The new primary has no data for a database that existed under an earlier primary. Recording the
+			// zero position would mark all existing commits as diverged. Record nothing, so that they stay
+			// valid if a node that has them returns.
 		default:
 			start[db] = p
 		}
@@ -397,10 +408,12 @@ func (s *State) promote(c Promote) error {
 	return nil
 }
 
-// trimHistory drops the oldest terms beyond MaxHistory and MaxStarts, except those that hold the newest
-// start position of a database.
+// trimHistory drops the oldest terms so that the history stays within the size limits MaxHistory and MaxStarts.
+// It always keeps the most recent term that mentions each database, even if that exceeds the limits.
 func trimHistory(history []Term) []Term {
-	keep, starts := 0, 0 // how many of the newest terms fit, and the running total of start positions
+	// Count how many of the newest terms fit within the history's size limits. The starts variable sums their
+	// per-database start positions.
+	keep, starts := 0, 0
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
 		if starts > MaxStarts && keep > 0 {
@@ -412,13 +425,16 @@ func trimHistory(history []Term) []Term {
 	if excess == 0 {
 		return history
 	}
-	newest := map[string]bool{} // databases for which a newer start position has been seen
+	// Collect the databases that the retained terms mention. Older terms are not needed for those databases.
+	newest := map[string]bool{}
 	for _, r := range history[excess:] {
 		for db := range r.Start {
 			newest[db] = true
 		}
 	}
-	var kept []Term // terms beyond the limits that hold a database's newest start position, newest first
+	// Keep an old term despite the size limits if no newer term mentions one of its databases. These terms are
+	// collected newest first.
+	var kept []Term
 	for i := excess - 1; i >= 0; i-- {
 		needed := false
 		for db := range history[i].Start {

@@ -45,7 +45,8 @@ func tryApply(t *testing.T, s *State, c Command) (*State, error) {
 	return next, refused
 }
 
-// applyUnchecked applies a command without the immutability check, which is too slow for large states.
+// applyUnchecked applies a command without checking that the old state stays unmodified. That check is too slow
+// for large states.
 func applyUnchecked(t *testing.T, s *State, c Command) *State {
 	t.Helper()
 	entry, err := c.Encode()
@@ -135,8 +136,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Promoting a node without data leaves the timeline unchanged, so the commits on another node stay valid.
-// They count as diverged once the new primary starts the database from scratch.
+// Promoting a node that has no data for a database does not discard the commits that other nodes hold. Those
+// commits count as diverged only once the new primary explicitly restarts the database as empty.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {
@@ -209,7 +210,8 @@ func TestHistoryIsBounded(t *testing.T) {
 	}
 }
 
-// The history of thousands of databases fits in one message.
+// The history of primaries stays small enough to send in one network message, even with thousands of databases.
+// With 3,000 databases and 30 promotions, its JSON must fit in 3 MiB.
 func TestManyDatabases(t *testing.T) {
 	s := mustApply(t, cluster(t))
 	for range 30 {

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// LivedThrough is true for a quorum that stayed up and false for one that returned after an outage.
+// LivedThrough is true if the cluster has had a primary since a given time, apart from short failovers. It is
+// false if the cluster had a long outage, or if the records cannot prove otherwise.
 func TestLivedThrough(t *testing.T) {
 	at := func(minutes float64) time.Time {
 		return time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC).Add(time.Duration(minutes * float64(time.Minute)))

@@ -35,8 +35,8 @@ func TestDroppedBy(t *testing.T) {
 	}
 }
 
-// HasJoined is true only for members that joined at or after the given time. It is false for a name that a
-// node excluded by a recovery also has, because that node may still be running.
+// HasJoined is true only for members that joined at or after the given time. It is false if a member shares its
+// name with a node that "lsnode recover" removed, because the removed node may still be running.
 func TestHasJoined(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	s := New()

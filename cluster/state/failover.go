@@ -11,43 +11,56 @@ const (
 	MaxFailovers   = 64 // failover records retained; older ones are dropped
 	maxCandidates  = 16 // voters recorded per failover
 	maxPositions   = 16 // database positions recorded per voter
-	maxQuarantined = 64 // quarantine entries per failover
+	maxQuarantined = 64 // reports of lost commits recorded per failover
 )
 
 // Cause is the reason for a change of primary.
 type Cause string
 
-// The causes.
+// The causes of a change of primary.
 const (
-	CauseStart      Cause = "start"      // there was no previous primary
-	CauseRestart    Cause = "restart"    // the same node is primary again
-	CauseSwitchover Cause = "switchover" // requested switchover, or clean shutdown of the primary
-	CauseGuard      Cause = "guard"      // lsnode died or hung on the old primary, and its guard fenced the databases
-	// the old primary ended its term and closed its databases, as after losing the lease
+	CauseStart   Cause = "start"   // there was no previous primary
+	CauseRestart Cause = "restart" // the same node is primary again
+	// CauseSwitchover means that the old primary handed over its role, for example on request or during a clean
+	// shutdown.
+	CauseSwitchover Cause = "switchover"
+	// CauseGuard means that lsnode died or hung on the old primary, and its guard (a watchdog process) made the
+	// databases read-only.
+	CauseGuard Cause = "guard"
+	// CauseFenced means that the old primary stepped down and made its databases read-only, for example after
+	// losing the lease.
 	CauseFenced Cause = "fenced"
-	CauseLost   Cause = "lost" // no notice arrived that the old primary's term had ended, usually because it stopped responding
+	// CauseLost means that the new primary received no notice that the old one had stopped writing. Usually the
+	// old primary stopped responding.
+	CauseLost Cause = "lost"
 )
 
-// Failover records the steps of one change of primary. Times are from the new primary's clock. A zero time
-// means that the step is unknown or has not happened yet.
+// Failover records the steps of one change of primary. The times of the steps are from the new primary's clock.
+// A zero time means that the step is unknown or has not happened yet.
 type Failover struct {
 	Epoch   uint64 `json:"epoch"`
 	Node    string `json:"node"` // ID of the new primary
-	Name    string `json:"name"` // its name at the time
+	Name    string `json:"name"` // the new primary's name at the time
 	Was     string `json:"was,omitempty"`
 	WasName string `json:"wasName,omitempty"`
 	Cause   Cause  `json:"cause,omitempty"`
 
-	Contact   time.Time `json:"contact,omitzero"`   // last contact with the old primary
-	Stopped   time.Time `json:"stopped,omitzero"`   // start of the write outage, as far as known
-	Fenced    time.Time `json:"fenced,omitzero"`    // the new primary learned that the old one had stopped writing
-	Elected   time.Time `json:"elected,omitzero"`   // the new primary won the Raft election
-	Candidacy time.Time `json:"candidacy,omitzero"` // Raft committed the new primary's request for an epoch
-	Answered  time.Time `json:"answered,omitzero"`  // the new primary finished collecting the voters' database positions
-	Advanced  time.Time `json:"advanced,omitzero"`  // the new primary caught up with the reported positions
-	Promoted  time.Time `json:"promoted,omitzero"`
-	Opened    time.Time `json:"opened,omitzero"` // the new primary's databases became writable
-	Wrote     time.Time `json:"wrote,omitzero"`  // first commit on the new primary
+	Contact time.Time `json:"contact,omitzero"` // last contact with the old primary
+	Stopped time.Time `json:"stopped,omitzero"` // start of the write outage, as far as known
+	// Fenced is when the new primary learned that the old one had stopped writing.
+	Fenced time.Time `json:"fenced,omitzero"`
+	// Elected is when the new primary won the Raft election.
+	Elected time.Time `json:"elected,omitzero"`
+	// Candidacy is when Raft committed the command that allocated the new primary's epoch.
+	Candidacy time.Time `json:"candidacy,omitzero"`
+	// Answered is when the new primary finished collecting the voters' database positions.
+	Answered time.Time `json:"answered,omitzero"`
+	// Advanced is when the new primary had caught up with the database positions that the voters reported.
+	Advanced time.Time `json:"advanced,omitzero"`
+	Promoted time.Time `json:"promoted,omitzero"`
+	// Opened is when the new primary's databases became writable.
+	Opened time.Time `json:"opened,omitzero"`
+	Wrote  time.Time `json:"wrote,omitzero"` // first commit on the new primary
 	// OutageMS is the duration of the write outage, from Stopped to Opened, in milliseconds on a monotonic
 	// clock. It is zero if unknown.
 	OutageMS float64 `json:"outageMS,omitempty"`
@@ -65,9 +78,10 @@ type Candidate struct {
 	More      int                 `json:"more,omitempty"`      // number of databases omitted from Positions
 }
 
-// Quarantined describes commits on a node that were lost from the cluster's timeline in a failover.
+// Quarantined describes commits that a failover discarded, and that one node has saved in its quarantine
+// directory.
 type Quarantined struct {
-	ID       string    `json:"id"`   // ID of the quarantine entry on that node
+	ID       string    `json:"id"`   // ID of the entry in the node's quarantine directory
 	Node     string    `json:"node"` // ID of the node that holds the commits
 	Name     string    `json:"name"`
 	Database string    `json:"database"`
@@ -86,8 +100,9 @@ type Opened struct {
 	OutageMS float64   `json:"outageMS,omitempty"`
 }
 
-// NewCandidate returns a Candidate with at most maxPositions positions. It prefers the databases in the
-// differs set, for which the voters reported different positions.
+// NewCandidate builds the record of one voter's database positions for a [Failover]. It keeps at most
+// maxPositions databases. The differs argument marks the databases on which the voters disagreed, and those are
+// kept first.
 func NewCandidate(node, name string, positions map[string]Position, differs map[string]bool) Candidate {
 	c := Candidate{Node: node, Name: name, Positions: map[string]Position{}}
 	names := slices.SortedFunc(maps.Keys(positions), func(a, b string) int {
@@ -123,7 +138,8 @@ func (s *State) recordFailover(c Promote, was Primary) {
 	s.Failovers = all[max(0, len(all)-MaxFailovers):]
 }
 
-// recordOpened updates a failover record, if it is still retained.
+// recordOpened adds to a failover's record when the new primary became writable or first committed. It does
+// nothing if the state has no record for that epoch.
 func (s *State) recordOpened(c Opened) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch == c.Epoch })
 	if i < 0 {
@@ -141,8 +157,9 @@ func (s *State) recordOpened(c Opened) error {
 	return nil
 }
 
-// recordQuarantined adds q to the first failover after q's epoch. It ignores q if there is no such
-// failover, q is a duplicate, or the record already has maxQuarantined entries.
+// recordQuarantined attaches a report of lost commits to the first recorded failover after the epoch of those
+// commits. It ignores the report if there is no such failover, the report is a duplicate, or the failover
+// already has maxQuarantined reports.
 func (s *State) recordQuarantined(q Quarantined) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch > q.Epoch })
 	if i < 0 {

@@ -20,11 +20,11 @@ func TestFailoverRecord(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), second,
 		Command{Opened: &Opened{Epoch: 2, Opened: noon.Add(3 * time.Second), OutageMS: 3000}},
 		Command{Opened: &Opened{Epoch: 2, Wrote: noon.Add(4 * time.Second)}},
-		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // no such record: ignored
+		Command{Opened: &Opened{Epoch: 7, Wrote: noon}}, // ignored, because epoch 7 has no failover record
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// A duplicate is ignored.
+		// A second report of the same quarantined commits is ignored.
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// Commits of the current term have no later failover, so the entry is ignored.
+		// This report of lost commits is ignored, because no failover has ended their epoch (2).
 		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}},
 	)
 	want := []Failover{

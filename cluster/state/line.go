@@ -12,15 +12,15 @@ import (
 type Term struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"` // ID of the primary
-	// Start maps each database to the position from which the term continues. That is the last position before
-	// the term's epoch record, so it belongs to an earlier epoch. The zero position means that the database
-	// starts from scratch in this term. A missing database was not started in this term, and its timeline is
-	// unchanged.
+	// Start maps each database to the position from which this term's primary continues it. That is the last
+	// position before the primary's first log record, so it belongs to an earlier epoch. The zero position
+	// means that the database starts empty in this term. If a database has no entry, this term does not affect
+	// which of its earlier commits are valid.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
-// Line is the cluster's timeline: the terms in ascending order of epoch. It is sent between nodes and
-// compared with their logs, and is never modified in place.
+// Line is the cluster's timeline: the tenures of its primaries, in ascending order of epoch. Nodes compare
+// their logs with it to find commits that a failover discarded. A Line is never modified in place.
 type Line struct {
 	Terms []Term `json:"reigns,omitempty"`
 }
@@ -28,12 +28,12 @@ type Line struct {
 // Segment is the part of a database's timeline that lies within one epoch.
 type Segment struct {
 	Epoch walstream.Epoch
-	// position from which the epoch continued; zero if the database started empty or the epoch's term is no
-	// longer retained
+	// From is the position from which the epoch continued the database. It is zero if the database started
+	// empty, or if the history has no start position for this epoch.
 	From Position
 	To   walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
-	// End is the position at To, including its checksum. It is zero in the newest segment, which has no end
-	// yet.
+	// End is the full position, including the checksum, at which a later primary took over from this epoch. It
+	// is zero if no later primary has done so yet.
 	End Position
 }
 
@@ -45,7 +45,8 @@ func (l Line) Newest() uint64 {
 	return l.Terms[len(l.Terms)-1].Epoch
 }
 
-// Start returns the start position of a database in the term of epoch, and whether there is one.
+// Start returns the position from which the primary of the given epoch continued a database, and whether such a
+// position is recorded.
 func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		if r := l.Terms[i]; r.Epoch == epoch {
@@ -56,9 +57,8 @@ func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	return Position{}, false
 }
 
-// BranchPoint returns the last position of epoch that is on the database's timeline, from which a later
-// primary continued. It returns false if the epoch is not on the timeline or no later primary has continued
-// from it.
+// BranchPoint returns the position in the given epoch from which a later primary continued the database. It
+// returns false if no later primary has continued from that epoch, or if a failover discarded the whole epoch.
 func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	for _, s := range l.Segments(db) {
 		if s.Epoch == epoch && s.To != math.MaxUint64 {
@@ -68,12 +68,14 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	return Position{}, false
 }
 
-// Segments returns the timeline of one database, newest segment first. If no primary has started the
-// database, the result is empty and no position counts as diverged. A primary's epoch has no segment if a
-// later primary continued from an earlier epoch, discarding its commits.
+// Segments returns the surviving history of one database as one range of transactions per epoch, newest first.
+// It omits an epoch whose commits were all discarded because a later primary continued from an earlier epoch.
+// The result is empty if no term has a start position for the database. No position then counts as diverged.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
-	end := Segment{To: math.MaxUint64} // where the next older segment ends; the newest one has no end
+	// Walk the terms from newest to oldest. Each term's start position marks where the preceding epoch's
+	// commits end, and the end variable carries it to the next iteration. The newest epoch has no end.
+	end := Segment{To: math.MaxUint64}
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		r := l.Terms[i]
 		start, ok := r.Start[db]
@@ -82,7 +84,9 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			break // the term from which the last segment continued is no longer in the history
+			// The epoch from which the newer primary continued has no start position in the history, for
+			// example because its term was trimmed. The database cannot be traced back further.
+			break
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
 		if start.IsZero() {
@@ -96,7 +100,8 @@ func (l Line) Segments(db string) []Segment {
 	return out
 }
 
-// contains reports whether p lies within the segment. At either end, the checksum must match as well.
+// contains reports whether p lies within this segment's epoch and TXID range. If p is at a boundary of the
+// range whose checksum is known, p must also have that checksum.
 func (s Segment) contains(p Position) bool {
 	switch {
 	case p.Epoch != s.Epoch || p.TXID > s.To || p.TXID < s.From.TXID:
@@ -109,12 +114,13 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments returns the database's segments. If there are any, but the newest term has no start
-// position for the database, it adds an open-ended segment for that term.
+// effectiveSegments is like [Line.Segments], but also accepts the newest primary's commits before its start
+// position for the database is known here. In that case it adds an open-ended segment for the newest epoch,
+// unless the database has no segments at all.
 //
-// The extra segment is needed because a primary can start a database after its promotion. Its commits can
-// then reach a follower or a candidate before the updated timeline does. Those commits are valid: the primary
-// writes them only after Raft has committed the start, which is possible only while its term is the newest.
+// A primary can create a database after its promotion. Its commits can then reach another node before the
+// updated timeline does. Those commits are valid: the primary writes them only after Raft has committed the
+// start position, and Raft accepts that position only from the newest primary.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -123,8 +129,9 @@ func (l Line) effectiveSegments(db string) []Segment {
 	return segments
 }
 
-// OnLine reports whether a log that ends at p is on the timeline. A log is a chain, so all its earlier
-// positions are then on the timeline too. The zero position is always on the timeline.
+// OnLine reports whether position p is on the database's timeline, meaning that no failover has discarded it.
+// Each position in a log builds on the previous one, so the result also vouches for the commits that led to p.
+// The zero position is always on the timeline.
 func (l Line) OnLine(db string, p Position) bool {
 	segments := l.effectiveSegments(db)
 	if p.IsZero() || len(segments) == 0 {
@@ -142,9 +149,9 @@ func (l Line) OnLine(db string, p Position) bool {
 // epoch first. It returns false if there is none.
 type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 
-// Cut returns the position to which a database's log must be truncated: its last position that is on the
-// timeline. That is the log's end if nothing has diverged, and zero if nothing can be retained. Cut calls
-// the Lookup function only to step back from diverged positions.
+// Cut returns the position to which a database's log must be truncated to remove the commits that failovers
+// have discarded. The last argument is the log's final position, and the Lookup function finds earlier ones.
+// The result is that final position if nothing has diverged, and zero if nothing can be retained.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
 	segments := l.effectiveSegments(db)
 	if len(segments) == 0 {
@@ -152,8 +159,10 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// If p is past the segment, step back to the segment's end. If the checksum differs there, step back once
-		// more. If p is still not in the segment, move on to the previous epoch.
+		// Search backward through the log for a position within s, the surviving transactions of one epoch. If
+		// p is after the end of s, move p back to that end. A different checksum there means that the
+		// transaction diverged, so move to the position before it. If p is still outside s, continue with the
+		// previous epoch.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

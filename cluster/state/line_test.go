@@ -25,9 +25,12 @@ func term(epoch uint64, start Position) Term {
 	return Term{Epoch: epoch, Node: "n1", Start: map[string]Position{"app": start}}
 }
 
-// history returns the timeline for these tests. Epoch 1 starts the database and is valid up to TXID 10.
-// Epoch 2 starts there, but no later term continues from it. Epoch 4 also starts at TXID 10 of epoch 1, and
-// is valid up to TXID 25. Epoch 5 does not start the database. Epoch 7 is the current one.
+// history returns the timeline of the database "app" for these tests:
+//   - Epoch 1 creates the database, and its commits survive up to TXID 10.
+//   - Epoch 2 continues from TXID 10 of epoch 1, but all its commits are later discarded.
+//   - Epoch 4 also continues from TXID 10 of epoch 1, and its commits survive up to TXID 25.
+//   - Epoch 5 records no start position for the database.
+//   - Epoch 7, the current one, continues from TXID 25 of epoch 4.
 func history() Line {
 	return Line{Terms: []Term{
 		term(1, Position{}), term(2, pos(1, 10)), term(4, pos(1, 10)),
@@ -47,14 +50,14 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// If the terms of epochs 1 and 2 are dropped from the history, the start position of epoch 4 still yields
-	// the same segments.
+	// Dropping epochs 1 and 2 from the history does not change the result of Segments. Epoch 4's start position
+	// still shows where epoch 1 ended.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// If a new term starts the database from scratch, only that term's segment remains.
+	// If a new primary restarts the database as empty, Segments returns only that primary's epoch.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -131,8 +134,8 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// Positions of the newest term are valid even if the timeline does not yet show that the term started the
-// database. Positions of an older term that never started it are not.
+// The newest primary's commits are valid even before the history records its start position for the database.
+// For an older primary without a start position, commits count as diverged.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
@@ -152,8 +155,8 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// For every log of three sample positions, Cut returns a position on the timeline and removes no position
-// that is on it.
+// Cut keeps a valid position and discards only diverged ones. The test checks every log of three ascending
+// positions from a sample set, using OnLine to decide which positions are valid.
 func TestCutIsOnLine(t *testing.T) {
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {

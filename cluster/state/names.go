@@ -2,8 +2,8 @@ package state
 
 import "slices"
 
-// NameOf returns the name of the node with the given ID. For a removed node it returns the name under which
-// the failover records last mention it. It returns "" if the node is unknown.
+// NameOf returns the name of the node with the given ID. For a removed node, it uses the newest failover record
+// that names the node as the old or new primary. It returns "" if the node is unknown.
 func (s *State) NameOf(id string) string {
 	if n, ok := s.Nodes[id]; ok {
 		return n.Name

@@ -2,8 +2,8 @@ package state
 
 import "time"
 
-// Pause disables automatic failover. While it is set, only the last primary or the target of a switchover
-// may be promoted. States written by older binaries have no pause.
+// Pause disables automatic failover. While it is set, only the last primary or the target of a switchover may
+// be promoted, unless the last primary is no longer a member. States written by older binaries have no pause.
 type Pause struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"`   // name of the node on which the pause was requested
@@ -16,7 +16,8 @@ type SetPause struct {
 	Pause *Pause `json:"pause,omitempty"` // nil resumes failover
 }
 
-// MayBePrimary reports whether the current pause, if any, allows node to be promoted.
+// MayBePrimary reports whether the given node may be promoted. It is always true unless automatic failover is
+// paused.
 func (s *State) MayBePrimary(node string) bool {
 	p := s.Paused
 	if p == nil || node == p.Heir || node == s.Primary.Node {
@@ -36,7 +37,8 @@ func (s *State) setPause(c SetPause) error {
 	return nil
 }
 
-// clearSwitchoverTarget clears Pause.Heir after a promotion, whether or not the target was promoted.
+// clearSwitchoverTarget ends the exception that lets a switchover's target become primary while failover is
+// paused. It runs after every promotion, even that of another node.
 func (s *State) clearSwitchoverTarget() {
 	if s.Paused != nil && s.Paused.Heir != "" {
 		paused := *s.Paused

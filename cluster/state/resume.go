@@ -5,25 +5,28 @@ import (
 	"maps"
 )
 
-// ResumeDatabase is the command that records the position from which a primary continues a database, if its
-// promotion recorded none. That happens, for example, if the database was unregistered at that time. Without
-// this record, the timeline could not be traced back past that term, and every position of an earlier epoch
-// would count as diverged. Earlier versions exit on reading this command.
+// ResumeDatabase is the command that records the position from which the current primary continues an existing
+// database. It is needed if the promotion recorded no such position, for example because the database was
+// unregistered at that time.
+//
+// Without this command, the database's history could not be traced back past this primary, and all commits of
+// earlier epochs would later count as diverged. Older versions exit on reading this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
-	From  Position `json:"from"` // the database's last position before this primary's first log record
+	From  Position `json:"from"` // where the database's log ended before this primary wrote to it
 }
 
-// Resumable reports whether the term of epoch can continue a database's timeline from the given position.
-// The term must not have a start position for the database yet, and the position must be on the timeline,
-// in an earlier epoch.
+// Resumable reports whether the primary of the given epoch can record that it continues a database from the
+// given position. That primary must not have a start position for the database yet. The position must be
+// nonzero, belong to an earlier epoch, and be on the database's existing timeline.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
 }
 
-// resumeDatabase sets the database's start position in the newest term, unless the term already has one.
+// resumeDatabase records the position from which the current primary continues a database, unless one is
+// already recorded.
 func (s *State) resumeDatabase(c ResumeDatabase) error {
 	line, last := s.Line(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {

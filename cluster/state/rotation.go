@@ -14,11 +14,12 @@ var ErrRotating = errors.New("the cluster token is being rotated")
 // maxSealedToken limits the size of an encrypted token.
 const maxSealedToken = 1024
 
-// RotationPhase is a phase of a token rotation. A phase ends when every member that was not left behind has
-// confirmed it. The use and retire phases also wait for the archive.
+// RotationPhase is a phase of a token rotation. A phase ends when every member has confirmed it, except members
+// that the rotation skips ([LeaveBehind]). The second and third phases also wait until the primary has updated
+// the archive.
 type RotationPhase string
 
-// The phases, in their order.
+// The phases of a token rotation, in order.
 const (
 	RotationAccept RotationPhase = "accept" // nodes use the old token and also accept the new one
 	RotationUse    RotationPhase = "use"    // nodes use the new token and also accept the old one
@@ -28,13 +29,13 @@ const (
 // Tokens is the replicated state of the cluster token. It contains no token in plain text. A Tokens value
 // is replaced, never modified.
 type Tokens struct {
-	// Serial increases with each step of a rotation. It lets a node recognize steps that are replayed after a
-	// restart.
+	// Serial increases whenever a token rotation starts, changes phase or ends. It lets a node ignore outdated
+	// states while it replays the Raft log after a restart.
 	Serial uint64 `json:"serial"`
 	// KeyID identifies the cluster's token. During a rotation it still refers to the old token.
 	KeyID string `json:"keyID"`
-	// Left lists the IDs of the members that the last rotation skipped. An operator must give them the new
-	// token.
+	// Left lists the IDs of the members that the last token rotation skipped. An operator must give them the
+	// new token. The list is cleared when the next rotation starts.
 	Left []string `json:"left,omitempty"`
 	// Rotation is the rotation in progress, or nil.
 	Rotation *Rotation `json:"rotation,omitempty"`
@@ -43,12 +44,13 @@ type Tokens struct {
 // Rotation is a change of the cluster's token.
 type Rotation struct {
 	From string `json:"from"` // key ID of the old token
-	To   string `json:"to"`   // key ID of the new one
+	To   string `json:"to"`   // key ID of the new token
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed this phase. Archived is true once the
-	// primary has confirmed this phase for the archive; see [Rotation.WaitsForArchive].
+	// Confirmed lists the IDs of the members that have durably completed the current phase of the token
+	// rotation. Archived is true once the primary has updated the archive for that phase; see
+	// [Rotation.WaitsForArchive].
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -56,8 +58,8 @@ type Rotation struct {
 	By        string    `json:"by,omitempty"` // name of the node on which the rotation was requested
 }
 
-// BeginRotation starts a token rotation. Repeating it has no effect. Older binaries do not accept this
-// command, so upgrade all nodes first.
+// BeginRotation starts a token rotation. It has no effect if the cluster is already rotating to the new token
+// or has finished doing so. Older binaries do not accept this command, so upgrade all nodes first.
 type BeginRotation struct {
 	From   string    `json:"from"`
 	To     string    `json:"to"`
@@ -66,8 +68,9 @@ type BeginRotation struct {
 	By     string    `json:"by,omitempty"`
 }
 
-// ConfirmRotation records that a node or the archive has completed a phase. A confirmation for any phase
-// but the current one is ignored.
+// ConfirmRotation is the command by which a node reports that it has completed a phase of a token rotation.
+// With Archive set, the primary reports that it has updated the archive for that phase. A confirmation for any
+// phase but the current one is ignored.
 type ConfirmRotation struct {
 	To      string        `json:"to"`
 	Phase   RotationPhase `json:"phase"`
@@ -75,15 +78,15 @@ type ConfirmRotation struct {
 	Archive bool          `json:"archive,omitempty"`
 }
 
-// LeaveBehind lets a rotation continue without some members. When they return, an operator must give them
-// the new token.
+// LeaveBehind lets a token rotation continue without some members. If they return after the rotation has
+// finished, an operator must give them the new token.
 type LeaveBehind struct {
 	To    string   `json:"to"`
 	Nodes []string `json:"nodes"` // IDs of the members to skip
 }
 
-// CancelRotation aborts a rotation. It is allowed only in the accept phase, before any node uses the new
-// token.
+// CancelRotation aborts a token rotation. It is allowed only in the first phase ([RotationAccept]), before any
+// node uses the new token.
 type CancelRotation struct {
 	To string `json:"to"`
 }
@@ -96,7 +99,8 @@ func (s *State) Rotation() *Rotation {
 	return s.Tokens.Rotation
 }
 
-// WaitsFor returns the sorted IDs of the members that still have to confirm the current phase.
+// WaitsFor returns the sorted IDs of the members that still have to confirm the current phase of the token
+// rotation.
 func (s *State) WaitsFor() (nodes []string) {
 	r := s.Rotation()
 	if r == nil {
@@ -110,9 +114,9 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether this phase still waits for the primary to update the archive's
-// token-based proof of which cluster owns it. If there is no archive, the primary confirms without an
-// update.
+// WaitsForArchive reports whether the current phase of the token rotation still waits for the primary to update
+// the archive. The archive identifies the cluster that owns it by a value derived from the token, so that value
+// must change too. If there is no archive, the primary confirms without an update.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -149,7 +153,8 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		// A skipped node that confirms is back, so wait for it again in later phases.
+		// If the rotation was skipping this node, the confirmation shows that the node has returned. Wait for
+		// it again in later phases.
 		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
@@ -219,12 +224,13 @@ func (s *State) advanceRotation() {
 	s.setTokens(Tokens{KeyID: r.From, Rotation: &next})
 }
 
-// recoverRotation adjusts a token rotation during a quorum-loss recovery. A rotation in the accept phase is
-// canceled. That is safe even if dropped nodes have already moved on to the new token, because they still
-// accept the old one. A rotation in a later phase continues, because the members have the new token by then.
+// recoverRotation adjusts a token rotation when "lsnode recover" removes all other members after a loss of
+// quorum. A rotation in its first phase is canceled. Removed nodes may have reached the second phase and use
+// the new token, but in that phase they still accept the old one. A rotation in a later phase continues,
+// because this node has the new token by then.
 //
-// Serial jumps to the next multiple of epochStep, so that the dropped nodes do not ignore this state as
-// outdated when they rejoin.
+// It also raises [Tokens.Serial], the version number of the token state, by a large step. Otherwise the removed
+// nodes could ignore this state as outdated when they rejoin.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

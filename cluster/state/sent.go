@@ -8,13 +8,15 @@ import (
 	"strings"
 )
 
-// Limits on the number of stored sink cursors and on the length of each.
+// Limits on sink cursors, which record how far each consumer of row changes has received them. MaxSent limits
+// the number of cursors, and MaxSentPlace the length of each in bytes.
 const (
 	MaxSent      = 10_000
 	MaxSentPlace = 1024
 )
 
-// ErrManySent means that there are more than MaxSent sink cursors.
+// ErrManySent means that the state would hold more than MaxSent cursors. There is one cursor per database and
+// sink (a consumer of row changes).
 var ErrManySent = errors.New("too many change sinks")
 
 // Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries exit on
@@ -23,12 +25,13 @@ type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers lists the names of all configured sinks. If there are more than MaxSent cursors, those of sinks
-	// that are not listed are dropped.
+	// Receivers lists the names of all configured sinks (consumers of row changes). If the state would exceed
+	// MaxSent cursors, it drops the cursors of sinks that are not listed here.
 	Receivers []string `json:"receivers"`
 }
 
-// SentKey returns the key of a sink's cursor for a database.
+// SentKey returns the key under which [State.Sent] records how far a sink (a consumer of row changes) has
+// received a database's changes.
 func SentKey(receiver, database string) string { return receiver + "/" + database }
 
 func (s *State) recordSent(c Sent) error {
@@ -64,8 +67,8 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds the given sink names to s.Sinks. If s.Sinks already has more than MaxSent entries, it
-// discards those first.
+// recordSinks adds the given names to s.Sinks, the known consumers of row changes. If that list already has
+// more than MaxSent entries, recordSinks empties it first.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -76,10 +79,12 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the state proves that no primary has ever run the named sink, a consumer of row
-// changes. It is always false in a cluster that was recreated from its archive, because the sink cursors were
-// lost then. Such a cluster is recognized by its oldest retained term, whose epoch is at least epochStep; see
-// [Beyond].
+// IsNewSink reports whether the named sink, a consumer of row changes, is new: the state has neither its name
+// nor a delivery position for it.
+//
+// A cluster that was recreated from its archive has lost that information, so there the result is always false.
+// Recreating a cluster raises its epoch to at least epochStep ([Beyond]). IsNewSink therefore returns false
+// whenever the retained history starts at such an epoch.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false
@@ -92,7 +97,8 @@ func (s *State) IsNewSink(name string) bool {
 	return true
 }
 
-// Knows reports whether the state already contains all cursors in sent, ignoring unregistered databases.
+// Knows reports whether the state already records every delivery position in the given [Sent] command. It
+// ignores the positions for databases that are not registered.
 func (s *State) Knows(sent Sent) bool {
 	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")
@@ -103,7 +109,7 @@ func (s *State) Knows(sent Sent) bool {
 	return true
 }
 
-// deleteCursors removes all sink cursors for a database.
+// deleteCursors forgets how far a database's row changes have been delivered to each sink.
 func (s *State) deleteCursors(db string) {
 	s.Sent = maps.Clone(s.Sent)
 	maps.DeleteFunc(s.Sent, func(key, _ string) bool { return strings.HasSuffix(key, "/"+db) })

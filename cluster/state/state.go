@@ -9,9 +9,10 @@ import (
 	"time"
 )
 
-// Snapshot format versions. Version is used unless the state contains data that an older binary must not
-// drop: tasks (they would run again), sink cursors (sinks would miss changes), or a timing level. Decode
-// rejects snapshots newer than versionTiming.
+// Format versions of the Raft snapshot. [State.Encode] normally writes version 1. It writes a higher version if
+// the state contains data that an older binary must not silently drop, so that such a binary rejects the
+// snapshot. That data is run-once tasks (they would run again), delivery positions of row changes (consumers
+// would miss changes), and changes of the lease timing. [Decode] rejects snapshots newer than versionTiming.
 const (
 	Version       = 1
 	versionTasks  = 2
@@ -26,15 +27,17 @@ type State struct {
 	ClusterID string          `json:"clusterID"`
 	Nodes     map[string]Node `json:"nodes,omitempty"` // by ID
 	Databases []string        `json:"databases,omitempty"`
-	// Unregistered is the sorted list of removed databases. Nodes do not touch the files of these databases
-	// until they are registered again.
+	// Unregistered is the sorted list of removed databases. Nodes do not replicate these databases until they
+	// are registered again.
 	Unregistered []string `json:"unregistered,omitempty"`
-	// Files maps each database to the file name that its replicas have on every node. Older binaries drop this
-	// field, and it stays empty until a node reports the names again.
+	// Files maps a database name to the file name that its replicas have on every node. A database may have no
+	// entry. Older binaries do not know this field and omit it from their Raft snapshots. Lost entries return
+	// when a node proposes them again with [AddDatabase].
 	Files map[string]string `json:"files,omitempty"`
 
 	Epoch uint64 `json:"epoch"` // the epoch counter: the highest epoch that was assigned to a candidate or skipped
-	// ID of the node that was last assigned an epoch, until it is promoted or removed
+	// Candidate is the ID of the node that was last allocated an epoch. It is cleared when that node is
+	// promoted or removed, and by a recovery from quorum loss.
 	Candidate string  `json:"candidate,omitempty"`
 	Primary   Primary `json:"primary"` // the most recently promoted node
 	History   []Term  `json:"history,omitempty"`
@@ -56,28 +59,32 @@ type State struct {
 	// Tokens is the token rotation state. It is nil if no rotation was ever started.
 	Tokens *Tokens `json:"tokens,omitempty"`
 
-	// ArchiveVote configures the archive's vote. It is nil if that was never set.
+	// ArchiveVote configures the archive as the third Raft voter of a two-host cluster. It is nil if that was
+	// never configured.
 	ArchiveVote *ArchiveVote `json:"archiveVote,omitempty"`
 
 	// Archive holds the approximate archiving progress of each database, in a format that is opaque to this
 	// package.
 	Archive map[string]json.RawMessage `json:"archive,omitempty"`
 
-	// Tasks holds the latest attempt of each run-once command, in order of start.
+	// Tasks holds the latest attempt of each run-once command, in order of start. The oldest are dropped beyond
+	// [MaxTasks].
 	Tasks []Task `json:"tasks,omitempty"`
 
-	// Sent maps each [SentKey] to the ID of the last row change that the sink accepted.
+	// Sent records how far row changes have been delivered to each sink (consumer). It maps a [SentKey] to the
+	// ID of the last change that the sink accepted.
 	Sent map[string]string `json:"sent,omitempty"`
-	// Sinks is the sorted list of sink names that a primary has reported in a [Sent] command. A name stays here
-	// even after its cursors are deleted with their databases. Older binaries drop this field until the next
-	// such command.
+	// Sinks is the sorted list of the names of sinks (consumers of row changes) that primaries have reported. A
+	// name stays here even after the sink's databases are removed. Older binaries omit this field from their
+	// Raft snapshots; the next [Sent] command adds the configured sinks again.
 	Sinks []string `json:"sinks,omitempty"`
 
-	// TimingChanges are the newest changes of the timing level, oldest first. The last one is in force.
+	// TimingChanges lists the most recent changes of the timing level, which sets the lease duration, oldest
+	// first. The last one is in force.
 	TimingChanges []TimingChange `json:"timingChanges,omitempty"`
 }
 
-// Node is a member, dead or alive.
+// Node is a member of the cluster, whether or not it is running.
 type Node struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
@@ -85,12 +92,13 @@ type Node struct {
 	HTTP     string `json:"http,omitempty"`
 	Nonvoter bool   `json:"nonvoter,omitempty"` // the node asks to remain a read replica without a vote
 	Priority int    `json:"priority,omitempty"` // decides among equally up-to-date candidates; higher wins
-	// NoPromote marks a node that declines to become primary. Older binaries drop this field until the node
-	// announces itself again.
+	// NoPromote marks a node that declines to become primary. Older binaries omit this field when they encode
+	// the state, so it can be missing until the node registers itself again.
 	NoPromote bool `json:"noPromote,omitempty"`
-	// Witness marks a node that votes but stores no databases and is never primary. Older binaries drop this
-	// field until the node announces itself again. That is safe: an older primary also waits for a quorum of
-	// replicas, and a witness never acknowledges data.
+	// Witness marks a node that votes but stores no databases and is never primary. Older binaries omit this
+	// field when they encode the state, so it can be missing until the node registers itself again. No commit
+	// is at risk if a primary mistakes a witness for a replica. A witness never acknowledges data, so it never
+	// counts toward a commit's quorum.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }

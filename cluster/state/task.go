@@ -11,8 +11,8 @@ import (
 // another running task. It is also returned for an attempt number that is not the next one.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
-// Limits on retained tasks. Each task, and each of its databases, counts as one toward MaxTasks, so that
-// tasks remain a small part of the state. Running tasks are never dropped.
+// Limits that keep tasks a small part of the state. MaxTasks limits the number of retained tasks plus the
+// number of databases that they list. Running tasks are never dropped.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
@@ -35,30 +35,32 @@ type Task struct {
 	Command string    `json:"command"` // the command line, for display
 	Digest  string    `json:"digest"`  // hash of the full command
 	Attempt uint64    `json:"attempt"` // starts at 1
-	Node    string    `json:"node"`    // ID of the node on whose host it runs
-	Name    string    `json:"name"`    // that node's name at the time
+	Node    string    `json:"node"`    // ID of the node on whose host the task runs
+	Name    string    `json:"name"`    // name of the node that runs the task, when the task started
 	Epoch   uint64    `json:"epoch"`   // epoch in which the task runs
 	Began   time.Time `json:"began"`
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// Before maps each of the task's databases to its bookmark (its position, as text) at the start, or to ""
-	// if it did not exist yet. After holds the bookmarks at the end of a successful task.
+	// Before maps each of the task's databases to its bookmark (its position, as text) when the task started,
+	// or to "" if it did not exist yet. After holds the bookmarks at the end of a successful task. Each map is
+	// empty if there were more than MaxTaskDatabases databases at that time.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents replaces Before if the task has more than MaxTaskDatabases databases: it is a checksum of their
-	// content at the start. Likewise, After is empty if there are too many databases at the end.
+	// Contents is a single checksum over the task's databases when the task started. It is set only if there
+	// are more than MaxTaskDatabases databases, too many to store a position for each.
 	Contents string `json:"contents,omitempty"`
 }
 
-// BeginTask starts an attempt of a task in the task's epoch. Older binaries exit on reading this command,
-// so it is proposed only if all reachable members support it.
+// BeginTask is the command that starts an attempt at a run-once task. It is rejected unless the task names the
+// current primary and its epoch. Older binaries exit on reading this command, so it is not proposed if a
+// reachable member is too old.
 type BeginTask struct {
 	Task Task `json:"task"`
 }
 
-// EndTask records the outcome of an attempt, unless it already has one. TaskDone is accepted only while the
-// attempt's epoch is still current.
+// EndTask is the command that records the outcome of an attempt at a run-once task, unless the attempt already
+// has one. TaskDone is accepted only while the attempt's epoch is still current.
 type EndTask struct {
 	ID      string            `json:"id"`
 	Attempt uint64            `json:"attempt"`
@@ -86,8 +88,9 @@ func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a running task, other than id, that uses one of the given databases. A task that names no
-// databases conflicts with every other task, and so does an empty databases argument.
+// TaskRival returns a running task that conflicts with the task named by id, because both use one of the given
+// databases. A task that lists no databases conflicts with every other task. Likewise, an empty databases
+// argument matches any other running task.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {

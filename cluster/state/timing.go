@@ -8,28 +8,33 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// MaxTimingChanges is how many changes of the timing level the state retains.
+// MaxTimingChanges is how many changes of the timing level, which sets the lease duration, the state retains.
 const MaxTimingChanges = 16
 
-// TimingCause is the kind of evidence for which the timing level changed.
+// TimingCause is the reason for a change of the timing level, which sets the lease duration.
 type TimingCause string
 
 // The causes of a timing change.
 const (
-	TimingStall   TimingCause = "stall"   // a primary lost its role while a renewal was late, without crashing
-	TimingSlow    TimingCause = "slow"    // renewals repeatedly used more than half the lease
-	TimingQuiet   TimingCause = "quiet"   // no renewal was slow for a long time
-	TimingSetting TimingCause = "setting" // a member has an explicit timing, or no member has one any longer
+	// TimingStall means that a primary lost its role during a delayed lease renewal, although it had not
+	// crashed.
+	TimingStall TimingCause = "stall"
+	TimingSlow  TimingCause = "slow"  // lease renewals repeatedly took more than half the lease
+	TimingQuiet TimingCause = "quiet" // no lease renewal was slow for a long time
+	// TimingSetting means that a node's --timing flag fixed the lease duration, or that all voters use --timing
+	// auto again.
+	TimingSetting TimingCause = "setting"
 )
 
-// TimingChange is one change of the timing level. As a Raft command it is rejected unless Seq is one higher
-// than that of the newest change, so that a decision based on an outdated level is never applied. Older
-// binaries exit on reading this command.
+// TimingChange is one change of the timing level, which sets the lease duration. As a Raft command, it is
+// rejected unless Seq is one higher than that of the previous change. A decision based on an outdated level is
+// therefore never applied. Older binaries exit on reading this command.
 type TimingChange struct {
-	Seq   uint64      `json:"seq"` // counts the changes, from 1
+	Seq   uint64      `json:"seq"` // sequence number of this timing change, starting at 1
 	Level lease.Level `json:"level"`
 	Was   lease.Level `json:"was"`
-	// Fixed is set while a member's explicit setting determines the level, which then does not adapt.
+	// Fixed is true if a node's explicit --timing flag determines the lease duration, which then does not adapt
+	// automatically.
 	Fixed  bool        `json:"fixed,omitempty"`
 	Cause  TimingCause `json:"cause"`
 	Reason string      `json:"reason"` // human-readable explanation
@@ -37,7 +42,8 @@ type TimingChange struct {
 	At     time.Time   `json:"at"`
 }
 
-// Timing returns the newest change of the timing level, and false if the state records none.
+// Timing returns the newest change of the timing level, which sets the lease duration. It returns false if the
+// state records no change.
 func (s *State) Timing() (TimingChange, bool) {
 	if len(s.TimingChanges) == 0 {
 		return TimingChange{}, false

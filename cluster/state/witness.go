@@ -2,13 +2,13 @@ package state
 
 import "slices"
 
-// Caught returns how many members of a proposed voter set must have all acknowledged commits before the set
-// may take effect. Every quorum must contain at least one such member. Without witnesses, a full majority is
-// required. The voters argument includes the witnesses.
+// Caught returns how many nodes of a proposed voter set must be caught up before the set may take effect. A
+// node is caught up if it has every acknowledged commit. The result ensures that every quorum contains at least
+// one such node. Without witnesses, the result is a majority. The voters argument includes the witnesses.
 //
-// Do not use the result as the number of replicas that must acknowledge a commit. That takes a majority of
-// all voters, and a witness never counts toward it. With fewer, newly added voters could acknowledge a commit
-// that a quorum of the previous voters would lose.
+// Do not use the result as the number of replicas that must acknowledge a commit. That takes a majority of all
+// voters, and a witness never counts toward it. If fewer acknowledgements sufficed, they could all come from
+// newly added voters, and a quorum of the previous voters could lose the commit.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
 		return voters/2 + 1

@@ -6,11 +6,12 @@ import (
 	"testing"
 )
 
-// Needed fails the test unless some seed causes a violation. The run function simulates one seed with a
-// rule disabled, and returns the violation or "".
+// Needed checks that a safety rule is necessary: it fails the test unless some seed causes a violation. The run
+// function simulates one seed with the rule disabled, and returns the violation or "".
 //
-// The found argument is a seed known to show the violation, and is tried first. If it no longer does, or
-// with LSNODE_LONG=1, Needed tries the seeds 0 to search-1 and logs the first that does.
+// The found argument is a seed known to cause a violation, and is tried first. If it causes none, Needed tries
+// the seeds 0 to search-1 and logs the first that causes one. With LSNODE_LONG=1, Needed starts directly with
+// that search.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// held returns the value that represents the given transactions in the archive voter's record. It contains
-// only their end position; the transactions themselves are kept in w.contents.
+// held converts a transaction log to the form in which the simulated object store holds it. The result contains
+// only the log's end position. The transactions themselves are saved in w.contents.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -24,8 +24,9 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive sends the archive voter the request that fits the host's phase: a vote request, a request for
-// its position, or a leader's write.
+// askArchive sends the next request to the archive voter (the object store that casts the third vote). During
+// an election, it requests a vote. As a candidate for primary, it requests the voter's log position. Otherwise
+// it replicates the Raft leader's log to the voter.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -72,7 +73,8 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// The request clears this host's own lease claim, so its databases must be closed first.
+		// This request can cancel a lease that the archive granted to this host in an earlier epoch. The host's
+		// databases must therefore be read-only first.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -93,7 +95,8 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// applyTermRule returns r, or a copy without term and vote if rules.noTerm is set.
+// applyTermRule normally returns r unchanged. If the test has disabled the Raft term check (rules.noTerm), it
+// returns a copy of r with the term and vote cleared, so that the check always passes.
 func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r
@@ -103,9 +106,9 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write replicates the leader's Raft log to the archive voter's record. Once the host has proposed its
-// promotion, the write also renews its lease claim. Once it is primary, the write also includes its durable
-// transactions.
+// write replicates the leader's Raft log to the archive voter (the object store that casts the third vote).
+// Once the host has proposed itself as primary, the same request also renews its lease. Once the host is
+// primary, the request also carries the host's durable transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -153,8 +156,9 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	})
 }
 
-// writeUnconditionally stores transactions in the archive voter's record without checking its term or
-// version. It is deliberately unsafe and used only with rules.bareData.
+// writeUnconditionally saves transactions in the object store without checking the stored Raft term or the
+// object's version. It is deliberately unsafe: a test enables it with rules.bareData to show that those checks
+// are necessary.
 func (h *host) writeUnconditionally(data []txn, attempt int) {
 	h.request(func() outcome {
 		if ahead(data, h.w.contentsOf(h.w.store.record)) {
@@ -169,8 +173,9 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 	})
 }
 
-// lift lets the archive voter win an election, because it has Raft entries that this host lacks and no
-// other node can send them. The host votes for it, copies its log, and then campaigns itself.
+// lift fetches missing Raft entries from the archive voter (the object store that casts the third vote). In
+// Raft only a leader sends entries, so the host first elects the archive voter as leader. The host then copies
+// that voter's log and campaigns again.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -183,8 +188,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// The host's term and log may have changed during the request, so check them again before voting for the
-			// archive voter.
+			// This host's term and log may have changed during the request. Check them again before accepting
+			// the archive as Raft leader and copying its log.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

@@ -21,8 +21,8 @@ func entry(term uint64, kind byte, host int, epoch uint64) archivevoter.Entry {
 
 func epochOf(e archivevoter.Entry) uint64 { return uint64(e.Data[2])<<8 | uint64(e.Data[3]) }
 
-// txn is a transaction, or the marker that a new primary logs at the start of its epoch. Transaction i is
-// at index i-1 of a log. Independently created transactions have different IDs.
+// txn is a transaction, or the marker that a new primary logs at the start of its epoch. In a []txn log,
+// transaction number i is at index i-1. Independently created transactions have different IDs.
 type txn struct{ epoch, id uint64 }
 
 type phase int
@@ -34,7 +34,7 @@ const (
 	proposing        // Raft leader, waiting for its candidacy for primary to be committed
 	collecting       // candidate for primary, waiting for the voters' log positions
 	promoting        // waiting for the promotion to commit and the lease to be granted
-	leading          // primary
+	leading          // acting as primary
 )
 
 const voterID = "voter-v"
@@ -46,7 +46,7 @@ type host struct {
 	w          *world
 	id         int
 	rate       float64
-	off, skew  time.Duration // offsets of the lease clock and of the wall clock
+	off, skew  time.Duration // off and skew are the offsets of the host's lease clock and wall clock from simulated time
 	up         bool
 	generation int
 	frozen     time.Duration
@@ -59,44 +59,53 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// State of the guard, a watchdog process that closes the databases to writers. It survives a crash of
-	// lsnode.
-	open     bool
-	deadline time.Duration // the time at which the guard closes the databases to writers unless the lease is renewed
+	// State of the guard, a watchdog process that makes the databases read-only if lsnode crashes or hangs.
+	// This state survives a crash of lsnode.
+	open bool
+	// deadline is the time at which the databases become read-only unless the lease is renewed.
+	deadline time.Duration
 
 	// Volatile state.
 	voter  *lease.Voter
 	holder *lease.Holder
 	phase  phase
 	commit int
-	// time from which a follower measures the leader's silence; normally that of the last heartbeat
-	lastBeat       time.Duration
-	heard          time.Duration // send time of the latest request that the other host responded to
-	nextTry        time.Duration
-	phaseAt        time.Duration
-	ready          time.Duration // when a candidate will have closed its databases to writers
-	attempt        int
-	epoch          uint64 // epoch of this host's candidacy
-	peerYes        bool
-	archiveYes     bool
-	selfYes        bool
-	peerMatch      int // Raft entries replicated to the other host in this term
-	archiveMatch   int
-	best           []txn
-	mayHoldClaim   bool          // the archive voter's record may still hold this host's lease claim
-	archiveSent    time.Duration // when this host, as leader, last sent a write of the archive voter's record
+	// lastBeat is the time at which a follower's election timeout started, normally when the leader's last
+	// heartbeat arrived.
+	lastBeat time.Duration
+	// heard is the send time of the latest request that the other host responded to, or initially this host's
+	// start time.
+	heard   time.Duration
+	nextTry time.Duration
+	phaseAt time.Duration
+	// ready is the earliest time at which this host, as a candidate for primary, may report its own log
+	// position. The delay simulates making its databases read-only first.
+	ready        time.Duration
+	attempt      int
+	epoch        uint64 // epoch in which this host is primary or a candidate for primary
+	peerYes      bool
+	archiveYes   bool
+	selfYes      bool
+	peerMatch    int // Raft entries replicated to the other host in this term
+	archiveMatch int
+	best         []txn
+	// mayHoldClaim is true if the object store may still list this host as the holder of the lease.
+	mayHoldClaim bool
+	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
+	archiveSent    time.Duration
 	archiveNext    time.Duration // earliest time for the next request to the archive
 	peerDurable    int           // number of transactions durable on the other host in this epoch
 	archiveDurable int
 	ackedTo        int
 	viaArchive     bool
 
-	// State of the archive voter logic that runs on this host.
+	// State with which this host runs the archive voter (the object store that casts the third vote).
 	busy, known bool
 	reg         register
 	claimed     time.Duration
 	rival       archivevoter.Rival
-	sent        string // ID of this host's last write of the archive voter's record
+	// sent is the ID of the last conditional write that this host sent to the object store.
+	sent string
 }
 
 func (h *host) clock() time.Duration { return time.Duration(float64(h.w.now)*h.rate) + h.off }
@@ -104,8 +113,8 @@ func (h *host) wall() time.Duration  { return h.w.now + h.skew }
 func (h *host) other() *host         { return h.w.hosts[1-h.id] }
 func (h *host) writable() bool       { return h.open && h.clock() < h.deadline }
 
-// run calls the given function if the process with the given start count is still running. If the process
-// is frozen, the call is deferred.
+// run calls the do function unless the simulated process has crashed since h.generation had the value life. If
+// the process is frozen, the call is postponed until the process resumes.
 func (h *host) run(life int, do func()) {
 	switch {
 	case h.generation != life || !h.up:
@@ -116,7 +125,8 @@ func (h *host) run(life int, do func()) {
 	}
 }
 
-// after schedules do to run when d has passed on the host's clock.
+// after schedules the do function to run when d has passed on the host's clock. A crash of the host cancels the
+// call.
 func (h *host) after(d time.Duration, do func()) {
 	life := h.generation
 	h.w.after(time.Duration(float64(d)/h.rate), func() { h.run(life, do) })
@@ -124,7 +134,8 @@ func (h *host) after(d time.Duration, do func()) {
 
 func (h *host) start() {
 	*h = host{
-		// The open field stays false, because a starting host closes its databases to writers.
+		// Copy only the state that survives a restart. The databases always start read-only, so h.open is reset
+		// to false.
 		w: h.w, id: h.id, rate: h.rate, off: h.off, skew: h.skew, up: true, generation: h.generation + 1,
 		term: h.term, voteTerm: h.voteTerm, vote: h.vote, log: h.log, promised: h.promised, data: h.data, synced: h.synced,
 	}
@@ -134,8 +145,9 @@ func (h *host) start() {
 	h.after(h.w.between(1*ms, 50*ms), h.tick)
 }
 
-// crash kills the process. If wholeHost is set, unsynced data is lost too. Otherwise the guard, a watchdog
-// process, closes the databases to writers. If this host was primary, the guard also notifies the other host.
+// crash kills the simulated lsnode process. If wholeHost is set, unsynced data is lost too. Otherwise a
+// surviving watchdog process makes the databases read-only after a short delay. If this host was primary, the
+// watchdog then notifies the other host.
 func (h *host) crash(wholeHost bool) {
 	h.w.tracef("host %d crashes, whole=%v", h.id, wholeHost)
 	epoch, wasPrimary := h.epoch, h.phase == leading
@@ -196,7 +208,8 @@ func atLeastAsNew(a, b []archivevoter.Entry) bool {
 	return ta > tb || ta == tb && len(a) >= len(b)
 }
 
-// ahead reports whether a ends at a more advanced position than b.
+// ahead reports whether transaction log a is further advanced than b: it ends in a later epoch, or ends in the
+// same epoch and is longer.
 func ahead(a, b []txn) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return len(a) > len(b)
@@ -205,7 +218,8 @@ func ahead(a, b []txn) bool {
 	return x > y || x == y && len(a) > len(b)
 }
 
-// newest returns the epoch of the newest promotion that this host knows to be committed.
+// newest returns the epoch of the latest primary according to this host's committed Raft entries, or 0 if they
+// name no primary.
 func (h *host) newest() uint64 {
 	for _, e := range slices.Backward(h.log[:min(h.commit, len(h.log))]) {
 		if e.Data[0] == promotion {
@@ -222,7 +236,7 @@ func (h *host) handlePositionRequest(epoch, term uint64) bool {
 		return false
 	}
 	h.promised = max(h.promised, epoch)
-	if h.clock() >= h.deadline { // the guard has closed the databases by now
+	if h.clock() >= h.deadline { // the lease has expired, so the databases are read-only by now
 		h.open = false
 	}
 	return true
@@ -251,7 +265,8 @@ func (h *host) publish() {
 	}
 }
 
-// stepDown returns the host to the follower phase. A primary's databases are fenced after a delay.
+// stepDown returns the host to the follower phase. If the host was primary, its databases become read-only
+// after a delay.
 func (h *host) stepDown(why string) {
 	w := h.w
 	w.tracef("host %d steps down from phase %d, epoch %d: %s", h.id, h.phase, h.epoch, why)
@@ -268,10 +283,13 @@ func (h *host) stepDown(why string) {
 	}
 	closing := w.between(0, 40*ms)
 	if w.chance(0.1) {
-		closing = w.between(40*ms, 1500*ms) // Sometimes an application's open transaction delays closing the databases.
+		// Sometimes an application's open transaction delays making the databases read-only.
+		closing = w.between(40*ms, 1500*ms)
 	}
 	h.after(closing, func() {
-		if w.chance(0.1) { // Sometimes closing the databases fails. The guard then closes them at the lease deadline.
+		// Sometimes the attempt to make the databases read-only fails. They then stay writable until the lease
+		// expires.
+		if w.chance(0.1) {
 			if w.rules.shortWait {
 				h.voter = lease.NewVoter(hosts, h.promised, h.clock()-time.Hour)
 			} else {
@@ -287,7 +305,8 @@ func (h *host) stepDown(why string) {
 	})
 }
 
-// release withdraws this host's lease claim from the archive voter's record.
+// release gives up the lease that the archive granted to this host, by removing the host's entry from the
+// object store. It does nothing while another update of the store is running.
 func (h *host) release(epoch uint64) {
 	if !h.mayHoldClaim || h.busy {
 		return
@@ -318,7 +337,7 @@ func (h *host) tick() {
 	silent := now-h.heard > silence
 	switch h.phase {
 	case follower:
-		if h.open && now >= h.deadline { // the guard has closed the databases by now
+		if h.open && now >= h.deadline { // the lease has expired, so the databases are read-only by now
 			h.open = false
 		}
 		if now-h.lastBeat >= hosts.Lease-hosts.Margin && now >= h.nextTry && !h.open {
@@ -351,7 +370,9 @@ func (h *host) tick() {
 	} else if h.mayHoldClaim && h.phase == leading && h.holder.Fresh(name(1-h.id), now) {
 		h.release(h.epoch)
 	}
-	timeout := 700 * ms // how long a phase may take before the host gives up; extended below for the slower cases
+	// Limit how long one step of becoming primary, such as the Raft election, may take before the host gives
+	// up. Slower steps get more time below.
+	timeout := 700 * ms
 	if h.phase >= proposing {
 		timeout = 6000 * ms
 	}
@@ -363,8 +384,8 @@ func (h *host) tick() {
 	}
 }
 
-// renewSelf asks this host's own voter to renew the lease. That voter applies the same rules as to a remote
-// primary.
+// renewSelf requests a lease renewal from this host itself, which is one of the three voters. The same rules
+// apply as to a request from the other host.
 func (h *host) renewSelf() {
 	if h.voter.Renew(h.clock(), h.epoch, hosts.Lease) {
 		h.holder.Answered(name(h.id), h.clock())

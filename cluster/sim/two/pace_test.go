@@ -7,8 +7,8 @@ import (
 )
 
 // longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
-// acknowledged commit. Both hosts can reach a fast store. The closing argument is how long a candidate needs
-// to block writes to its databases.
+// acknowledged commit. Both hosts can reach a fast object store. The closing argument is how long a candidate
+// for primary needs to make its databases read-only.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
@@ -34,8 +34,8 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 	return max(longest, end-w.lastAck)
 }
 
-// Partitioned hosts do not keep disrupting each other's elections, even slow ones, because each backs off
-// while the other is campaigning.
+// Two partitioned hosts elect a primary promptly, even if each election is slow. Each host sees the other's
+// election in the shared object store, and backs off instead of disrupting it.
 func TestElectionsAreLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs long schedules")

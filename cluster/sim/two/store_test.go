@@ -7,15 +7,16 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// register is the store's only object: the archive voter's record, its version, and the writer's wall-clock
-// time of the last write.
+// register is the only object in the simulated object store. It holds the state of the archive as a voter, a
+// version for conditional writes, and the last write's time on the writer's wall clock.
 type register struct {
 	version int
 	record  archivevoter.Record
 	wrote   time.Duration
 }
 
-// put executes a conditional write, which succeeds if base is the current version.
+// put executes a conditional write to the object store, which succeeds if base is the current version. With
+// rules.noCAS, it always succeeds.
 func (w *world) put(base int, next register) (done bool, version int) {
 	w.counts.requests++
 	if !w.rules.noCAS && base != w.store.version {
@@ -32,7 +33,7 @@ type outcome int
 const (
 	done outcome = iota
 	changed
-	unknown // timed out: the request may have been executed, or may still be
+	unknown // timed out: the store may have executed the request, or may execute it later
 )
 
 // delay returns a random one-way latency to the store.
@@ -55,8 +56,9 @@ func (w *world) requestTimeout() time.Duration {
 	return 400 * ms
 }
 
-// request sends a request to the store, where the exec function runs unless the request is lost. It passes
-// the outcome to the then callback exactly once, unless the process crashes first.
+// request simulates one request to the object store. The exec function runs when the request arrives, unless
+// the request is lost. The second callback receives the outcome exactly once, unless the host's process crashes
+// first.
 func (h *host) request(exec func() outcome, then func(outcome)) {
 	w, life, over := h.w, h.generation, false
 	finish := func(o outcome) {
@@ -83,9 +85,12 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord models how package archivevoter updates its record: read it unless it is cached, call decide,
-// write conditionally, and reread if the write is not confirmed. It does nothing while another update is
-// running. The then callback receives the previous record and the time at which the write was sent.
+// updateRecord models how package archivevoter updates the voting state in the object store. It reads the
+// stored record unless it is cached, and passes it to the decide callback. If decide asks for a write,
+// updateRecord writes conditionally, and rereads the record if the write is not confirmed. The final callback
+// receives the previous record and the time at which the write was sent.
+//
+// updateRecord does nothing while another update is running.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -113,7 +118,8 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 					return
 				}
 				h.observe(got, got.record.Write == h.sent)
-				// The record has this host's write ID, so the unconfirmed write succeeded.
+				// If the store holds the ID of the write that this host just attempted, that write succeeded
+				// although the store did not confirm it.
 				if mark != "" && got.record.Write == mark {
 					end(archivevoter.Write, true, old, first)
 					return
@@ -157,7 +163,8 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// observe caches the archive voter's record, and notes the time if its lease claim has changed.
+// observe caches the object that this host just read from or wrote to the store. If the lease recorded in that
+// object has changed, observe notes the current time, from which the lease's expiry is measured.
 func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {
@@ -166,8 +173,8 @@ func (h *host) observe(r register, own bool) {
 	h.reg, h.known = r, true
 }
 
-// claimBlocks reports whether the other host's lease claim still prevents this host from using the
-// archive's vote.
+// claimBlocks reports whether the object store records a lease of the other host that may still be valid. While
+// it does, the archive must not vote for this host.
 func (h *host) claimBlocks(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {

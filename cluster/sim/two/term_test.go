@@ -45,8 +45,8 @@ func (h *host) append(kind byte, epoch uint64) {
 	h.log = append(slices.Clip(h.log), e)
 }
 
-// advance moves the election, promotion or acknowledgement of commits one step forward, if two of the three
-// voters have responded.
+// advance takes the host's next step if two of the three voters have responded. Depending on the host's phase,
+// it continues the Raft election, continues the promotion to primary, or acknowledges transactions.
 func (h *host) advance() {
 	if h.phase >= proposing {
 		n := max(h.peerMatch, h.archiveMatch)
@@ -88,7 +88,8 @@ func (h *host) advance() {
 	}
 }
 
-// startCollecting assigns the candidacy its epoch and requests the voters' positions.
+// startCollecting computes the epoch in which this host would become primary, and asks the other host for its
+// log position.
 func (h *host) startCollecting() {
 	h.epoch = 0
 	for _, e := range h.log {
@@ -103,7 +104,8 @@ func (h *host) startCollecting() {
 	h.askPeer()
 }
 
-// plan proposes this host's promotion once it and one other voter have reported their positions.
+// plan proposes this host as primary once the host itself and one other voter have reported their log
+// positions. If the other voter is ahead, the host first copies its transactions.
 func (h *host) plan() {
 	if !h.selfYes && h.handlePositionRequest(h.epoch, h.newest()) {
 		h.selfYes = true
@@ -133,8 +135,8 @@ func (h *host) becomePrimary() {
 	h.data = append(slices.Clip(h.data), txn{h.epoch, always - h.epoch})
 }
 
-// askPeer sends the other host the requests that fit this host's phase: a vote request, a request for its
-// log position, or a leader's heartbeat.
+// askPeer sends this host's next requests to the other host. During an election, it requests a vote. As Raft
+// leader, it sends a heartbeat. As a candidate for primary, it also requests the other host's log position.
 func (h *host) askPeer() {
 	term, attempt, epoch, sent, log := h.term, h.attempt, h.epoch, h.clock(), h.log
 	answer := func(p *host, do func()) {
@@ -185,7 +187,9 @@ func (h *host) askPeer() {
 	}
 }
 
-// beat sends one message that combines the Raft log, the lease renewal and the transactions.
+// beat sends a heartbeat with the leader's Raft log to the other host. Once this host has proposed itself as
+// primary, the heartbeat also renews its lease. Once this host is primary, the heartbeat also carries its
+// transactions.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
 	commit, data := h.commit, slices.Clip(h.data)
@@ -229,7 +233,8 @@ func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.E
 	})
 }
 
-// accept logs the transactions that a primary ships, and returns how many are durable in that epoch.
+// accept stores the transaction log that the primary of the given epoch has sent. It returns the number of
+// transactions that this host can acknowledge to that primary as durable.
 func (h *host) accept(epoch uint64, data []txn) (durable int) {
 	if epoch < h.voter.Promised() {
 		return 0
@@ -252,7 +257,8 @@ func (h *host) accept(epoch uint64, data []txn) (durable int) {
 	return min(durable, same)
 }
 
-// commitTo records that n entries are committed, and checks that no index gets two different entries.
+// commitTo records that the first n entries of h's Raft log are committed. It reports a violation if a
+// different entry was already committed at one of those indexes.
 func (w *world) commitTo(h *host, n int) {
 	for i, e := range w.committed[:min(n, len(w.committed))] {
 		if e.Term != h.log[i].Term || string(e.Data) != string(h.log[i].Data) {
@@ -286,8 +292,8 @@ func (w *world) checkNewPrimary(h *host) {
 	}
 }
 
-// ack acknowledges the given number of transactions from the start of the host's log, and checks them
-// against earlier acknowledgements and newer epochs.
+// ack acknowledges the first transactions of h's log, up to the given count. It reports a violation if one of
+// them conflicts with an earlier acknowledgement, or if a newer primary has started without it.
 func (w *world) ack(h *host, to int) {
 	w.lastAck = w.now
 	w.counts.acked++

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// schedules returns how many seeds to simulate: normal by default, a tenth of that with -short, and 100 times
-// as many with LSNODE_LONG=1.
+// schedules returns how many seeds to simulate. That is the given number by default, a tenth of it with -short,
+// and 100 times as many with LSNODE_LONG=1.
 func schedules(normal int) uint64 {
 	switch {
 	case os.Getenv("LSNODE_LONG") == "1":
@@ -44,7 +44,7 @@ func TestNoViolation(t *testing.T) {
 // Disabling any one of the safety rules listed below makes some simulation run violate an invariant.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
-		found uint64 // the first seed that shows the violation
+		found uint64 // seed at which the search starts, known to cause a violation
 		rules rules
 	}{
 		"writes are conditional":                                 {10, rules{noCAS: true}},
@@ -73,9 +73,10 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Disabling any one of the three safety rules below causes no violation, because they are only a second
-// line of defense. A primary also needs a lease grant from its own voter. That grant is much shorter than
-// the archive's, and expires before the other host can be promoted by mistake.
+// Disabling any one of the three safety rules below causes no violation, because each is only a second line of
+// defense. For example, a lease needs two of the three votes, and a host's vote expires much sooner than the
+// archive's. A primary that steps down therefore soon becomes read-only, even if it gave up the archive's vote
+// too early.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

@@ -10,27 +10,59 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// rules lists the protocol's rules. Each true field disables one, with the effect described next to it.
+// rules selects the bugs to inject into a simulation run. Each true field breaks one rule or assumption of the
+// protocol. The zero value simulates the correct protocol.
 type rules struct {
-	noCAS      bool // writes of the archive voter's record are unconditional instead of compare-and-swap
-	countLost  bool // a write that timed out counts as successful
-	localYes   bool // a host assumes the archive voter's consent without writing to the store
-	noTerm     bool // the Raft term and vote in the archive voter's record are ignored
-	noLogCheck bool // the archive votes for a candidate with any log
-	blindCopy  bool // a host adopts the archive voter's Raft log although its own may be newer
-	noWait     bool // a host does not wait for the other host's lease claim in the archive to expire
-	storeClock bool // a lease claim's age is computed from its writer's wall clock instead of the observer's own clock
-	replyTime  bool // the lease is measured from the store's response instead of from when the write was sent
-	countFreed bool // a primary still counts the archive voter's lease grant after it has released that lease
-	openFreed  bool // a lease claim is released while the databases are still writable
-	askEarly   bool // a new candidacy clears a lease claim while the databases are still writable
-	shortWait  bool // a host that failed to close its databases responds to candidates at once
-	bareData   bool // commits are acknowledged after a write to the archive that does not check the voter's term
-	forgetData bool // a new primary continues from its own log position even if a voter is further ahead
-	dropEarly  bool // releasing a lease claim also deletes the commits that the archive voter stores
-	anyOne     bool // a candidate is promoted without a response from any other voter
-	noBackoff  bool // a host does not back off during the other host's election
-	wildClocks bool // clock rates differ by more than the lease's safety margin allows
+	// noCAS injects a bug: writes to the object store are unconditional instead of compare-and-swap.
+	noCAS bool
+	// countLost injects a bug: a write to the object store that timed out counts as successful.
+	countLost bool
+	// localYes injects a bug: a host that is trying to become primary counts the archive's vote without
+	// recording it in the object store.
+	localYes bool
+	// noTerm injects a bug: hosts ignore the Raft term and vote that are saved in the object store.
+	noTerm bool
+	// noLogCheck injects a bug: the archive votes for a candidate even if the candidate's Raft log is outdated.
+	noLogCheck bool
+	// blindCopy injects a bug: a host replaces its Raft log with the one in the object store, even if the
+	// host's log is newer.
+	blindCopy bool
+	// noWait injects a bug: a host obtains the archive's vote without waiting for the other host's lease to
+	// expire.
+	noWait bool
+	// storeClock injects a bug: a host judges whether the other host's lease has expired from a wall-clock
+	// timestamp in the object store. The correct protocol measures elapsed time on the local clock.
+	storeClock bool
+	// replyTime injects a bug: a lease renewal counts from when the object store responded, instead of from
+	// when the request was sent.
+	replyTime bool
+	// countFreed injects a bug: a primary gives up the archive's vote, but still counts that vote toward its
+	// lease.
+	countFreed bool
+	// openFreed injects a bug: a primary that steps down frees the archive to vote for the other host before
+	// its own databases are read-only.
+	openFreed bool
+	// askEarly injects a bug: a former primary that campaigns again cancels its old lease in the object store
+	// before its databases are read-only.
+	askEarly bool
+	// shortWait injects a bug: a former primary that failed to make its databases read-only supports a new
+	// candidate without waiting for its own lease to expire.
+	shortWait bool
+	// bareData injects a bug: the primary saves commits in the object store without checking for a newer Raft
+	// term there, and then acknowledges them.
+	bareData bool
+	// forgetData injects a bug: a new primary continues from its own log position even if a voter is further
+	// ahead.
+	forgetData bool
+	// dropEarly injects a bug: a host that gives up the archive's vote also deletes the commits that it saved
+	// in the object store.
+	dropEarly bool
+	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
+	anyOne bool
+	// noBackoff injects a bug: a host does not back off during the other host's election.
+	noBackoff bool
+	// wildClocks makes the hosts' clock rates differ by more than the lease's safety margin allows.
+	wildClocks bool
 }
 
 const (
@@ -41,7 +73,8 @@ const (
 
 var (
 	hosts = lease.Timing{Renewal: renewal, Lease: 600 * ms, Margin: 100 * ms}
-	// The archive voter's lease is shorter than in production, to keep simulation runs short.
+	// timing configures the lease that the archive grants as a voter. The lease is shorter than in production,
+	// to keep simulation runs short.
 	timing = archivevoter.Timing{Renewal: 800 * ms, Lease: 3000 * ms, Margin: 500 * ms}
 )
 
@@ -67,27 +100,31 @@ func (q *queue) Pop() any {
 
 // world is the state of one simulation run.
 type world struct {
-	rules    rules
-	rand     *rand.Rand
-	now      time.Duration // simulated global time; each host's clock drifts from it
-	events   queue
-	seq      int
-	hosts    [2]*host
-	store    register
-	contents map[uint64][]txn // transaction logs, by the checksum of their last position
-	cut      [3]bool          // links that are down: host to host, host 0 to store, host 1 to store
+	rules  rules
+	rand   *rand.Rand
+	now    time.Duration // simulated global time; each host's clock drifts from it
+	events queue
+	seq    int
+	hosts  [2]*host
+	store  register
+	// contents holds the transaction logs that hosts have sent to the object store, keyed by the ID of each
+	// log's last transaction.
+	contents map[uint64][]txn
+	cut      [3]bool // links that are down: host to host, host 0 to store, host 1 to store
 	loss     float64
-	slow     bool          // the store has high latency
-	closing  time.Duration // how long a candidate takes to close its databases and report its position
-	calmAt   time.Duration // when faults stopped, or 0 while they continue
-	mark     uint64
-	txns     uint64
+	slow     bool // the store has high latency
+	// closing is how long a candidate for primary takes to make its databases read-only before it reports its
+	// log position.
+	closing time.Duration
+	calmAt  time.Duration // when faults stopped, or 0 while they continue
+	mark    uint64
+	txns    uint64
 
 	committed []archivevoter.Entry
 	acked     []txn // transactions acknowledged as durable on a quorum, which every later primary must have
 	terms     map[uint64]int
 	newest    uint64 // epoch of the newest primary
-	began     []txn  // the transactions that the newest primary started with
+	began     []txn  // the newest primary's transaction log at the time of its promotion
 	lastAck   time.Duration
 	counts    counts
 	violation string
