@@ -40,7 +40,9 @@ func TestArchiveNotMounted(t *testing.T) {
 	k.wantArchived("1 2")
 }
 
-// A follower that has seen the archive does not start a new one in the empty mount point when it is promoted.
+// A newly promoted primary writes nothing to the archive directory if it is empty because its disk is not
+// mounted. The node saw the archive there while it was a follower, so it reports an error instead of starting a
+// new archive.
 func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -80,8 +82,8 @@ func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
 	dbtest.Must(t, os.Rename(k.dir+"-disk", k.dir))
 }
 
-// After the archive's disk is replaced by an empty one, an ordinary snapshot fails and names --new-disk. With
-// that option the node archives there again, whether or not it was restarted in between.
+// After the archive's disk is replaced by an empty one, an ordinary snapshot fails with an error that suggests
+// --new-disk. With that option the node archives to the new disk, whether or not it was restarted in between.
 func TestArchiveOnNewDisk(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

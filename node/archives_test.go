@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// newDestination returns another, empty destination for the same cluster and token.
+// newDestination returns a second, empty archive with the same cluster ID and token.
 func (k *testArchive) newDestination() *testArchive {
 	other := newTestArchive(k.t)
 	other.cluster, other.token = k.cluster, k.token
@@ -32,9 +32,9 @@ func (k *testArchive) makeUnavailable() (back func()) {
 	}
 }
 
-// A second destination that is added to an existing cluster receives all data. While one destination is
-// unavailable the other continues, and the first catches up when it returns. Each can restore every
-// committed row.
+// A cluster can archive to two destinations, and each can restore every committed row. A destination that is
+// added later receives all existing data. While one destination is unavailable, archiving to the other
+// continues. The unavailable one catches up when it returns.
 func TestTwoDestinations(t *testing.T) {
 	t.Parallel()
 	a := newTestArchive(t)
@@ -96,8 +96,9 @@ func TestTwoDestinations(t *testing.T) {
 	a.wantArchived(strings.Join(committed[:len(committed)-1], " "))
 }
 
-// A token rotation waits for an unavailable destination. Otherwise the owner record in that destination
-// would match only the old token, and the cluster could no longer prove that it owns the archive.
+// A rotation of the cluster token waits for an archive destination that is unavailable. Each destination stores
+// a proof of ownership that is derived from the token. If the rotation skipped one, the cluster could not prove
+// with the new token that it owns that destination.
 func TestRotationWaitsForAllDestinations(t *testing.T) {
 	t.Parallel()
 	a := newTestArchive(t)
@@ -131,9 +132,9 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// With two archive destinations, a cluster bootstraps from the one with the newer data. If one is
-// unavailable, it uses the other. Both then record the same minimum epoch, which keeps the previous cluster
-// from writing to them.
+// With two archive destinations, a cluster bootstraps from the one with the newer data. If one is unavailable,
+// it uses the other. Both destinations then record the same minimum epoch for writers. The previous cluster
+// started below that epoch, so it can write to neither.
 //
 // The bootstrap fails if the only readable destination is empty, or if a destination belongs to another
 // cluster.

@@ -121,8 +121,9 @@ func (k *testArchive) wantPrimary(cfg Config, name, path, rows string) *testNode
 	return n
 }
 
-// A node that has only the archive and the token restores the cluster: it has the same cluster ID, the
-// databases at the configured paths, higher epochs, and a log that continues where the archive ends.
+// A node that has only the archive and the token restores the cluster. The restored cluster has the same ID and
+// uses higher epochs. Its databases are at the configured paths, and their transaction IDs continue where the
+// archive ends.
 func TestBootstrapFromArchive(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)
@@ -186,8 +187,8 @@ func TestBootstrapResumes(t *testing.T) {
 	}
 }
 
-// If a file exists at the restore path, the bootstrap fails without touching it. With Replace, the file is
-// renamed.
+// If a file exists at the path where a database is to be restored, the bootstrap fails without touching the
+// file. With Config.Replace, the bootstrap renames the file and succeeds.
 func TestBootstrapFileInTheWay(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(t *testing.T, path string){
@@ -226,8 +227,8 @@ func TestBootstrapFileInTheWay(t *testing.T) {
 	}
 }
 
-// A bootstrap fails if the node's token does not match the archive's owner record: nothing is restored and
-// the owner is unchanged. With Adopt, a new cluster takes over the archive.
+// A bootstrap fails if the archive belongs to a cluster with a different token. Nothing is restored, and the
+// archive's owner is unchanged. With Config.Adopt, a new cluster takes over the archive.
 func TestBootstrapForeignArchive(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)
@@ -256,8 +257,8 @@ func TestBootstrapForeignArchive(t *testing.T) {
 	}
 }
 
-// If a node crashes right after adopting an archive, the archive belongs to the new cluster at the next
-// start, even without Adopt.
+// If a node crashes right after taking over another cluster's archive with Config.Adopt, the new cluster still
+// owns the archive at the next start. That start does not need Config.Adopt.
 func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)
@@ -276,8 +277,8 @@ func TestBootstrapAdoptedThenCrashed(t *testing.T) {
 	_ = at
 }
 
-// An empty archive is claimed immediately. An archive that has databases but no owner record requires
-// Adopt.
+// A new cluster becomes the owner of an empty archive immediately. If the archive contains databases but
+// records no owner, the bootstrap requires Config.Adopt.
 func TestBootstrapUnownedArchive(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

@@ -21,7 +21,8 @@ var displacements = []struct {
 	{"removed", func(t *testing.T, path, _ string) bool { removeDatabase(t, path); return false }},
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
-		// This fails if lsnode has already restored the database, which is also acceptable.
+		// If lsnode has already restored the deleted database, these statements fail. The test accepts that
+		// outcome and then expects no replacement file.
 		return dbtest.TrySQLite(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
 	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
@@ -37,14 +38,16 @@ func removeDatabase(t *testing.T, path string) {
 	dbtest.Run(t, "rm", "-f", path, path+"-wal", path+"-shm")
 }
 
-// An application's test suite that deletes its database before each run behaves as it does without lsnode,
-// and another host receives the database from the last run.
+// An application can delete and recreate its database repeatedly, as a test suite does before each run, and
+// gets an empty database each time. A node that joins later receives the last database.
 func TestDatabaseRecreatedRepeatedly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n1, path := startPrimary(t, dir)
 	for i := range 20 {
-		// Remove only the main file: without lsnode, SQLite would have removed the WAL by now.
+		// Delete only the main file, as an application would. The application expects no -wal file, because
+		// SQLite normally removes it when the last connection closes. Here it remains, because lsnode keeps the
+		// database open.
 		dbtest.Must(t, os.Remove(path))
 		mode := []string{"delete", "wal"}[i%2]
 		made := dbtest.TrySQLite(path, fmt.Sprintf("PRAGMA journal_mode=%s; CREATE TABLE u(a); INSERT INTO u VALUES(%d)", mode, i))
@@ -121,7 +124,8 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			two.Run(read) // this reader stops checkpoints from going past the update
+			// This second reader keeps checkpoints from copying commits that are newer than the UPDATE above.
+			two.Run(read)
 			one.Run("COMMIT;")
 			one.Insert(0)
 			dbtest.SQLite(t, path, "PRAGMA wal_checkpoint")

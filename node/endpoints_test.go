@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/proxy"
 )
 
-// The port check detects a port that is in use. A node that cannot serve must not join, because it would
-// remain a member.
+// checkPortsFree detects an HTTP or proxy port that is in use. A node runs this check before it joins a
+// cluster. Otherwise it would join, fail to listen and exit, leaving the cluster with a dead member.
 func TestPortInUse(t *testing.T) {
 	t.Parallel()
 	other, err := net.Listen("tcp", "127.0.0.1:0")

@@ -24,8 +24,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// This example embeds a node in an application. The application writes once the node is primary, and
-// obtains a bookmark for a commit that no failover can lose.
+// This example embeds a node in an application. The application writes once the node is primary, and then calls
+// Sync to wait until no failover can lose the commit. Sync returns a bookmark, a string that identifies the
+// commit.
 func Example() {
 	dir, err := os.MkdirTemp("", "lsnode-example-")
 	if err != nil {
@@ -51,7 +52,8 @@ func Example() {
 			break
 		}
 	}
-	// Open the database only now: an earlier connection would stay read-only.
+	// Open the database only after the node has become primary. Until then the file may be marked read-only,
+	// and a connection that has seen that mark stays read-only.
 	db, err := sql.Open("sqlite3", path+"?_busy_timeout=1000")
 	if err != nil {
 		log.Fatal(err)

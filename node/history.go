@@ -12,10 +12,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/status"
 )
 
-// announceTerm waits until this new primary's databases are writable and queues the promote hook. It then
-// adds two times to the cluster's record of this failover: when the databases became writable, and when the
-// first commit occurred. If stopped is not zero, it also records the length of the outage, measured from that
-// time.
+// announceTerm waits until this new primary's databases are writable and queues the promote hook. It then adds
+// two times to the cluster's record of this failover: when the databases became writable, and when the first
+// commit occurred.
+//
+// The stopped argument is when writes stopped on the previous primary. If it is not zero, announceTerm also
+// records the length of the outage.
 func (n *Node) announceTerm(ctx context.Context, r *role.Session, stopped time.Time) {
 	began := time.Now()
 	if !n.databases.AwaitWritable(ctx) {
@@ -45,8 +47,9 @@ func (n *Node) recordOpened(ctx context.Context, o state.Opened) {
 	}
 }
 
-// reportQuarantined reports each entry of this node's quarantine to the cluster until ctx is done. It retries
-// after a failure. The cluster adds each entry to its record of the failover that lost the entry's commits.
+// reportQuarantined tells the cluster about commits that this node lost in a failover and saved in its
+// quarantine directory. The cluster adds each report to the history of that failover. reportQuarantined retries
+// failed reports and runs until ctx is done.
 func (n *Node) reportQuarantined(ctx context.Context) error {
 	reported := map[string]bool{}
 	for {

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// stepDownTimeout limits an attempt to hand over after the promote hook has failed.
+// stepDownTimeout limits an attempt to hand the primary role to another node after the promote hook has failed.
 const stepDownTimeout = 30 * time.Second
 
 // openHooks creates the runner for the configured hooks.
@@ -28,7 +28,8 @@ func (n *Node) openHooks() (err error) {
 	return err
 }
 
-// hookEvent returns a hook event with the LSNODE_* environment variables set. primary is a node ID.
+// hookEvent returns a hook event with the LSNODE_* environment variables set. The primary argument is the
+// primary's node ID, or "" for none.
 func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Event {
 	role := cluster.RoleFollower
 	if kind == hook.Promote || primary == n.cluster.Self() {
@@ -42,8 +43,8 @@ func (n *Node) hookEvent(kind hook.Kind, primary string, epoch uint64) hook.Even
 	}}
 }
 
-// hookFailed emits an event for a failed hook. If the promote hook failed and the policy is HookStepDown,
-// it also requests a step-down.
+// hookFailed emits an event for a failed hook. If the promote hook failed and the failure policy is
+// HookStepDown, it also asks this node to give up the primary role.
 func (n *Node) hookFailed(kind hook.Kind, err error) {
 	n.shared.Events.Add(events.Event{Type: events.Hook, Change: events.ChangeFailed, Reason: err.Error()})
 	if kind == hook.Promote && n.cfg.Hooks.Failure == HookStepDown {
@@ -51,8 +52,8 @@ func (n *Node) hookFailed(kind hook.Kind, err error) {
 	}
 }
 
-// startHooks runs hooks in the background. The returned function runs the hooks that are still queued and
-// then stops the runner.
+// startHooks runs hooks in the background. The returned function lets the queued hooks finish, within a time
+// limit, and then stops the runner.
 func (n *Node) startHooks() (end func()) { return background(n.hooks.Run, n.stepDownOnHookFailure) }
 
 // stepDownCooldown is the minimum time between two step-downs caused by a failed promote hook. Without it,

@@ -13,15 +13,16 @@ import (
 )
 
 // housekeepingInterval is how often the node does periodic chores, such as refreshing database statistics and
-// trimming the log. The statistics of an idle database are refreshed only once every idleStatsRounds
-// intervals.
+// trimming the transaction log. The statistics of an idle database are refreshed only once every
+// idleStatsRounds intervals.
 const (
 	housekeepingInterval = time.Second
 	idleStatsRounds      = 30
 )
 
-// housekeeping periodically refreshes the WAL statistics, syncs the log and trims it to its size limit,
-// until ctx is done.
+// housekeeping periodically refreshes the databases' WAL statistics, syncs the transaction log to disk and
+// trims the log to its size limit. It runs until ctx is done. It returns an error if a failed sync requires a
+// restart.
 func (n *Node) housekeeping(ctx context.Context) error {
 	var moves uint64
 	var movedAt time.Time
@@ -35,9 +36,9 @@ func (n *Node) housekeeping(ctx context.Context) error {
 				d.RefreshStats()
 			}
 		}
-		// After a failed fsync, the log cannot know what is on disk until it is reopened, so the node must restart.
-		// While the disk is still failing a restart would fail too, so the node stays up to report the problem and
-		// exits once the disk works again.
+		// After a failed fsync, the transaction log cannot know what is on disk until it is reopened, so the
+		// node must restart. A restart would fail while the disk is still failing. The node therefore stays up
+		// to report the problem, and exits once the disk works again.
 		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
 			return fmt.Errorf("stopping: %w; restart the node once the disk is repaired", err)
 		}
@@ -46,15 +47,15 @@ func (n *Node) housekeeping(ctx context.Context) error {
 	return nil
 }
 
-// trimLog drops the oldest transactions until the log fits its size limit.
+// trimLog drops the oldest transactions to keep the transaction log within its size limit.
 //
 // Old transactions let a node catch up after an absence; a node that returns after they were dropped is
 // repaired page by page. Dropping transactions that are not archived yet leaves a gap in the archive, which
 // then continues from a snapshot.
 //
-// After a power loss, replicas are recovered from the log, and if all hosts lost power no other node can
-// help. The replicas are therefore synced to disk before trimming. If that sync fails, the limit is
-// enforced anyway, because the disk may be full.
+// After a power loss, replicas are recovered from the log, and if all hosts lost power no other node can help.
+// The replicas are therefore synced to disk before trimming. If that sync fails, the log is trimmed anyway,
+// because the disk may be full.
 func (n *Node) trimLog(ctx context.Context) {
 	if n.shared.TXLog.Exceeds(n.cfg.LogBytes) {
 		n.databases.SyncReplicas(ctx)

@@ -112,8 +112,8 @@ func (f *founders) awaitConflict() {
 	}
 }
 
-// choose switches over to host i. It checks that every host then has the given rows, and that the given
-// number of files were renamed to *.replaced-*.
+// choose selects host i's database file for the cluster by switching over to that host. It checks that every
+// host then has the given rows, and that the given number of files were renamed to *.replaced-*.
 func (f *founders) choose(i int, rows string, renamed int) {
 	f.t.Helper()
 	client, err := api.LocalClient(f.configs[0].DataDir)
@@ -143,8 +143,8 @@ func TestBootstrapWithEqualFiles(t *testing.T) {
 	startFounders(t, 1, 1, 1).wantEverywhere("1", 0)
 }
 
-// If two hosts have equal files and the third has a different one, the cluster waits for the operator to
-// choose. It keeps waiting while the third host is down, even if another host restarts.
+// If two hosts start with equal database files and the third with a different one, the cluster waits for the
+// operator to choose a file. It keeps waiting while the third host is down, even if another host restarts.
 func TestBootstrapWithDifferentFiles(t *testing.T) {
 	t.Parallel()
 	f := startFounders(t, 1, 1, 2)
@@ -158,7 +158,8 @@ func TestBootstrapWithDifferentFiles(t *testing.T) {
 	f.choose(2, "1 2", 2)
 }
 
-// The operator can choose the file of either of two hosts, whether or not that host is already the primary.
+// If two hosts bootstrap a cluster with different database files, the operator chooses which file the cluster
+// uses. The choice works whether or not the chosen host is already the primary.
 func TestBootstrapChoiceOfTwo(t *testing.T) {
 	t.Parallel()
 	for _, primary := range []bool{true, false} {

@@ -22,8 +22,8 @@ type joinCommandLine struct {
 	Free      func(address string) bool // reports whether an address is free to listen on
 }
 
-// String returns the command, quoted for a shell. If this node listens on a loopback address, the new node
-// must run on the same host. The command then gives the new node its own data directory and ports.
+// String returns the "lsnode join" command, quoted for a shell. If this node's address is a loopback address,
+// the new node must run on the same host. The command then gives the new node its own data directory and ports.
 func (j joinCommandLine) String() string {
 	name, dataDir := "n2", j.Config.DataDir
 	if j.Config.Name == name {
@@ -64,7 +64,8 @@ func (j joinCommandLine) hostFlags() (words []string) {
 	return words
 }
 
-// clusterFlags returns the flags that must be the same on all nodes.
+// clusterFlags returns the archive, timing and NATS flags that give the new node the same settings as this
+// node.
 func (j joinCommandLine) clusterFlags() (words []string) {
 	c := j.Config
 	for _, url := range c.Archives() {
@@ -91,8 +92,8 @@ func (j joinCommandLine) clusterFlags() (words []string) {
 	return words
 }
 
-// maxShownDatabases limits the number of --db flags in the command. Replicas of the remaining databases get
-// their default paths.
+// maxShownDatabases limits the number of --db flags in the suggested "lsnode join" command. The joining node
+// stores the remaining databases at their default paths.
 const maxShownDatabases = 8
 
 // nextFreeAddress tries the 100 ports after the port of address, and returns the first address that is free

@@ -23,10 +23,11 @@ func TestJoinCommand(t *testing.T) {
 			"lsnode join --name n2 --data-dir /var/lib/lsnode --token-file cluster.token --peers 10.0.0.1:7400 --db 'app=/srv/my app/app.db'"},
 		{joinCommandLine{"127.0.0.1:7400", "127.0.0.1:7480", db, &config.Config{DataDir: "/tmp/d1", Archive: "file:///tmp/a"}, free},
 			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:7400 --listen 127.0.0.1:7401 --http 127.0.0.1:7482 --archive file:///tmp/a"},
-		// On the same host, the command skips ports that are in use or already chosen.
+		// The node listens on loopback, so the join command is for a second node on its host. The command must
+		// skip ports that are in use, and use different ports for --listen and --http.
 		{joinCommandLine{"127.0.0.1:8000", "127.0.0.1:8001", db, &config.Config{DataDir: "/tmp/d1", Timing: "lan"}, free},
 			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:8000 --listen 127.0.0.1:8002 --http 127.0.0.1:8003 --timing lan"},
-		// The command includes the settings that all nodes must share, but no password.
+		// The join command repeats this node's archive, timing and NATS settings, but omits the NATS password.
 		{joinCommandLine{"10.0.0.1:7400", "127.0.0.1:7480", nil, archived, free},
 			"lsnode join --name n3 --data-dir /d --token-file cluster.token --peers 10.0.0.1:7400 --db-dir /srv/tenants --db-dir-nested --proxy :80=localhost:3000 " +
 				"--archive 's3://b/x?region=r' --archive file:///mnt/x --archive-recipient age1x --archive-identity /etc/age --timing wan --nats 'nats://…@n:4222' --nats-ca /etc/ca"},

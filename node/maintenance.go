@@ -54,8 +54,8 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 			return fmt.Errorf("register %s: %w", name, err)
 		}
 	}
-	// The operator named this file explicitly, so prefer it if other hosts have different files for the same
-	// database.
+	// The operator named this file explicitly. If other hosts have different files for the same database, use
+	// this one as the database's initial content.
 	defer n.initial.Prefer(name)()
 	if err := n.registry.Register(name, path); err != nil {
 		return fmt.Errorf("register %s: %w", name, err)
@@ -80,12 +80,13 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	return n.awaitCaptured(ctx, r, name, path)
 }
 
-// reregister registers a previously unregistered database. Replication continues from the database's existing
-// transaction log. If applications could have written to the file in the meantime, the file's current content
-// is accepted.
+// reregister resumes replication of a database that was unregistered. Replication continues from the database's
+// existing transaction log. If applications changed the file in the meantime, their changes count as new
+// commits.
 //
-// reregister passes epoch 0 to AddDatabase on purpose: if the database were recorded as starting in this
-// epoch, the next primary would treat every existing replica as diverged.
+// reregister passes epoch 0 to AddDatabase on purpose. The current epoch would record that the database's
+// history starts now. The existing replicas are from earlier epochs, so the next primary would treat them as
+// diverged.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

@@ -116,8 +116,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// After a switchover, the new primary can register the database again. It refuses to while the former
-	// primary still has the released file, which applications can write to.
+	// After a switchover, the new primary can register the database again. Registration must fail while the old
+	// primary still has a writable copy, which apply.Release creates here.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
@@ -157,7 +157,8 @@ func (w *trio) wantEqualRows(paths map[*trioNode]string) {
 	}
 }
 
-// After a reseed, a replica matches the primary page by page.
+// A reseed, which makes a follower repair its replica from the primary, leaves a damaged replica equal to the
+// primary's database page by page.
 func reseedFollower(t *testing.T, w *trio) {
 	primary := w.primary()
 	follower := w.others(primary)[0]
@@ -166,7 +167,8 @@ func reseedFollower(t *testing.T, w *trio) {
 	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
 	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
 	for range 2 { // the second reseed runs on an undamaged replica
-		// Read the counter first, because the node may already have repaired the damage by itself.
+		// The repair counter may be above zero, because the node can repair the damage on its own. Read it
+		// before the reseed and check for an increase.
 		before := follower.metric(`lsnode_repairs_total{database="app"}`)
 		dbtest.Must(t, c.Reseed(t.Context(), follower.cfg.Name, 30*time.Second))
 		if got := follower.metric(`lsnode_repairs_total{database="app"}`); got <= before {
@@ -214,8 +216,8 @@ func TestUnregisteredInSpiteOfFlags(t *testing.T) {
 	}
 }
 
-// Nodes that start with equivalent configurations bootstrap a single cluster automatically. It adopts the
-// existing database file, whichever node has it.
+// Nodes that start with equivalent configurations bootstrap a single cluster automatically. One node has an
+// existing database file, and all nodes end up with its content.
 func TestStartedAlike(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real nodes")

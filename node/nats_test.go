@@ -24,8 +24,8 @@ func (r *testNode) natsError() string {
 	return st.NATS.Error
 }
 
-// If the NATS server denies access to lsnode's subjects, the follower still receives every commit, and both
-// nodes report the error until access is granted.
+// If the NATS server denies access to lsnode's subjects, the follower still gets commits by pulling them from
+// the primary. Both nodes report the error until access is granted.
 func TestNATSDenies(t *testing.T) {
 	t.Parallel()
 	allow := func(subjects string) *server.Options {

@@ -43,15 +43,17 @@ type Node struct {
 	http       *httpEndpoints
 	shared     *dbfile.Shared
 
-	stopStarted   atomic.Pointer[time.Time] // when shutdown started; nil before that
-	reclaimed     atomic.Bool               // "lsnode once" has requested a switchover to this node
-	promoteFailed chan struct{}             // signaled when the promote hook has failed
+	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
+	// reclaimed is true once "lsnode once" has tried to take back the primary role that this node handed over
+	// at its last shutdown. It prevents a second attempt.
+	reclaimed     atomic.Bool
+	promoteFailed chan struct{} // signaled when the promote hook has failed
 
 	stream   *replication.Link
 	follower *replication.Follower
 	roles    *role.Roles // the node's current role
-	// handedOver is true if this node's last term as primary ended in a handover that left every commit on a
-	// quorum.
+	// handedOver is true if this node's last term as primary ended in a handover that is known to have left
+	// every commit on a quorum.
 	handedOver atomic.Bool
 
 	dirty     *status.DirtySet

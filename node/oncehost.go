@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// captureTimeout limits how long SyncBookmark waits for replication of a newly created database to start.
+// captureTimeout limits how long "lsnode once" waits for replication of a newly created database to start.
 const captureTimeout = 30 * time.Second
 
 // onceHost adapts a Node to [once.Host].
@@ -71,8 +71,8 @@ func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	return uint64(r.Epoch), r.Ctx.Done(), true
 }
 
-// Databases returns the names of the databases that exist or that an application is expected to create. It
-// omits files that cannot be replicated.
+// Databases returns the names of the databases that are or will be replicated. It omits files that cannot be
+// replicated, and databases that are waiting for an application to create them.
 func (h onceHost) Databases() []string {
 	_ = h.registry.Scan() // pick up new files; the directory watcher reports scan errors
 	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refusalReason(db) != "" })
@@ -91,8 +91,11 @@ func (h onceHost) refusalReason(db string) string {
 	return ""
 }
 
-// SyncBookmark waits until a database's commits are durable on a quorum and returns a bookmark, or "" if
-// the database does not exist. For a newly created database it first waits for replication to start.
+// SyncBookmark waits until a database's commits are durable on a quorum and returns a bookmark, a string that
+// identifies the last commit. For a newly created database it first waits for replication to start.
+//
+// It returns an error that wraps [api.ErrRefused] if the database's status says that it is not replicated or
+// not created yet. Otherwise it returns "" if the database is unknown, or its file is missing or empty.
 func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()

@@ -68,7 +68,8 @@ func TestOnceForManyTenants(t *testing.T) {
 		t.Fatal(err)
 	}
 	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
-		// Ignore "waiting" steps, which the replica sends until it learns that the command has run.
+		// The first node has already run the "lsnode once" command. The second node responds with
+		// api.OnceWaiting until it learns of that, so ignore those responses.
 		if step.Step != api.OnceWaiting {
 			told = append(told, step.Step)
 		}

@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	// handoverTimeout limits how long a primary waits for its last commits when it gives up its role, in a
-	// switchover or at shutdown. Writers are blocked during that time.
+	// handoverTimeout limits how long a primary that gives up its role waits for open transactions to finish
+	// and for its last commits to reach other nodes. It applies in a switchover and at shutdown. Writers are
+	// blocked during that time.
 	handoverTimeout = 5 * time.Second
 	// flushInterval is how often a primary writes each database's page checksums to disk, so that a restart has
 	// little of the log to replay.
@@ -35,8 +36,10 @@ func (n *Node) Reign(ctx context.Context, r cluster.Reign) error { return n.RunP
 
 // RunPrimary implements [cluster.Data].
 func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error) {
-	defer n.queueDemoteHook(r.Epoch) // Deferred first, so that it runs after the databases are closed to writers.
-	maxprocs.Boost()                 // Raise GOMAXPROCS, because all databases start at the same time.
+	// This call is deferred first so that the demote hook is queued last, after the term's cleanup has
+	// finished.
+	defer n.queueDemoteHook(r.Epoch)
+	maxprocs.Boost() // Raise GOMAXPROCS, because all databases start at the same time.
 	publisher, done, err := n.stream.Publisher()
 	if err != nil {
 		return errors.Join(err, n.endTerm())
@@ -82,7 +85,9 @@ func (n *Node) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) (err error
 		n.log.Error("cannot start the archiver; this node will not archive during this term as primary",
 			"epoch", r.Epoch, "error", err)
 	}
-	n.shared.Guard.Await(ctx) // Wait for the guard process to be ready before any database becomes writable.
+	// Give the guard, the process that makes the databases read-only if this node crashes or hangs, time to
+	// start before any database becomes writable.
+	n.shared.Guard.Await(ctx)
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	current.End = func(why error) {
@@ -127,7 +132,8 @@ func (n *Node) compareFiles(ctx context.Context, d *database.Database) error {
 }
 
 // watchDisks waits until this node cannot write to one of its disks and another node can take over. It then
-// returns the disk error, which ends this node's term as primary. It returns nil when ctx is done.
+// gives up the lease and returns the disk error, which ends this node's term as primary. It returns nil when
+// ctx is done.
 func (n *Node) watchDisks(ctx context.Context, abandon func(context.Context) bool) error {
 	for {
 		if err := n.disks.Err(); err != nil && abandon != nil && abandon(ctx) {
@@ -172,11 +178,12 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated registers a database again if it was unregistered, its file was deleted, and an
-// application then created a new file of the same name in the watched directory. If another node may still
-// have the old replica, registerRecreated only logs a warning.
+// registerRecreated resumes replication when an application reuses the name of an unregistered database. That
+// happens when the old file is deleted and a new one appears in the watched database directory. If another node
+// may still have the old replica, registerRecreated only logs a warning.
 //
-// vacant holds the databases whose file was seen to be missing since this node became primary.
+// The vacant map holds the unregistered databases whose file was seen to be missing since this node became
+// primary.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
@@ -188,8 +195,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// Skip a file that was released from replication and then moved back into place. It is not a new
-		// database.
+		// Skip a file that "lsnode release" made writable. Such a file is the old database, moved away and back
+		// again, and not a new database.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -208,8 +215,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 // errOldReplicas explains why a recreated file is not registered automatically.
 var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
-// endTerm closes all databases to writers at the end of this node's term as primary. It does nothing if
-// this node is the only voter, because no other node can then become primary.
+// endTerm makes all databases read-only at the end of this node's term as primary. It does nothing if this node
+// is the only voter, because no other node can then become primary.
 func (n *Node) endTerm() error {
 	if n.cluster.SoleVoter() {
 		return nil
@@ -271,14 +278,15 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	// This node and the target now have every commit. These two nodes form a quorum if there are at most three
-	// voters.
+	// This node and the next primary now both have every commit. With at most three voters the two form a
+	// quorum, so no failover can lose those commits. Record that, so that clients still waiting for
+	// confirmation of a commit can get it.
 	n.handedOver.Store(len(n.cluster.Voters()) <= 3)
 	return nil
 }
 
-// checkFenced returns an error that names each database that could not be closed to writers before this
-// node stopped. It returns nil if this node is the only voter, whose databases stay writable.
+// checkFenced returns an error that names each database that could not be made read-only before this node
+// stopped. It returns nil if this node is the only voter, whose databases stay writable.
 func (n *Node) checkFenced() error {
 	if n.cluster.SoleVoter() {
 		return nil

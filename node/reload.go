@@ -21,8 +21,8 @@ func (n *Node) reloadLoop(ctx context.Context) error {
 	}
 }
 
-// reload applies the settings in next that can change at run time. An invalid configuration changes
-// nothing.
+// reload applies those settings of the given configuration that can change at run time. If the configuration
+// fails validation, reload logs the error and keeps the current settings.
 func (n *Node) reload(next Config) {
 	next, err := next.WithDefaults()
 	if err == nil {

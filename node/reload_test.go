@@ -32,8 +32,8 @@ func (l *logBuffer) String() string {
 	return l.text.String()
 }
 
-// A running node applies new databases and archive intervals, logs the settings that it cannot change, and
-// ignores an invalid configuration.
+// On a configuration reload, a running node applies new databases and archive intervals, and logs the settings
+// that it cannot change. It ignores an invalid configuration.
 func TestReload(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Registering a database again does not make its existing replicas diverge. The test unregisters a database
-// in the primary's first term and registers it in the second. In the third term, a position from the first
-// term must still be on the cluster's timeline.
+// A database that is unregistered and registered again keeps its history, so that existing replicas remain
+// valid. The test unregisters the database in the primary's first term and registers it in the second. In the
+// third term, a commit from the first term must still count as part of the database's history.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

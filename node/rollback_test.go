@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// slowStore delays each Put until the application has committed twice more. A Put therefore never finishes
-// while writers are blocked.
+// slowStore is an archive store that reveals whether an operation blocks the application's writes while it
+// uploads. Each Put waits until the application has committed twice more, so it hangs if writes are blocked.
 type slowStore struct {
 	store.Store
 	commits *atomic.Int64
@@ -35,8 +35,8 @@ func (s slowStore) Put(ctx context.Context, key string, body store.Body, meta st
 	return s.Store.Put(ctx, key, body, meta)
 }
 
-// A rollback does not block writers while it waits for the archive's store. The archive also has a restore
-// point for the state before the rollback.
+// Rolling a database back to an earlier commit does not block writers while it waits for uploads to the
+// archive. Afterward, the state from before the rollback can be restored from the archive.
 func TestRollbackWithASlowStore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

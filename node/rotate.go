@@ -70,8 +70,8 @@ func (n *Node) tokenStatus() api.Token {
 	return t
 }
 
-// tokensChanged passes the new cluster tokens to the NATS replication stream, and ends the HTTP requests
-// whose token is no longer accepted.
+// tokensChanged passes the new cluster tokens to the NATS replication stream, and rechecks the tokens of the
+// HTTP requests in progress; see [api.Access.Recheck].
 func (n *Node) tokensChanged(tokens []secure.Token) {
 	n.stream.SetTokens(tokens)
 	n.http.Access.Recheck()

@@ -102,8 +102,8 @@ func runMember(ctx context.Context, cfg *Config, onServing func(*Node)) (err err
 	return n.serve(ctx, func() { onServing(n) })
 }
 
-// open opens the state in the data directory and creates the node's components. It does not touch any
-// database yet.
+// open opens the state in the data directory and creates the node's components. It does not open any database
+// yet.
 func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, dirty: status.NewDirtySet()}
 	n.http = &httpEndpoints{Config: &n.cfg, Logger: n.log}
@@ -147,7 +147,7 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		Priority: cfg.Priority, NoPromote: cfg.NoPromote, Version: cfg.Version, Logger: cfg.Logger,
 		LeaseTiming: func(epoch uint64, deadline time.Duration, timing lease.Timing) {
 			n.shared.Guard.LeaseTiming(epoch, deadline, timing)
-		}, // n.shared.Guard is still nil here. openGuard runs before cluster.Run calls this function.
+		}, // openGuard sets up n.shared.Guard before cluster.Run calls this callback.
 		Observe: n.onRoleChange, Rekeyed: n.tokensChanged,
 		CloseIdle: func() { n.proxies.CloseIdle(); n.sql.CloseIdle() }, Restartable: []string{role.ProtocolNATS},
 	})
@@ -166,7 +166,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.registry, err = catalog.Open(cfg); err != nil {
 		return nil, err
 	}
-	// Scan first, so that a database file that was renamed is not expected at its old path.
+	// Scan the watched database directory before any database is opened, so that a renamed file is not expected
+	// at its old path.
 	if err := n.registry.Scan(); err != nil {
 		return nil, err
 	}
@@ -230,8 +231,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 			}()
 		}
 		peers, bootstrap := n.cluster.RejoinPeers(), false
-		// A rejoining node may have been the only voter, whose databases stay writable. Close them to writers
-		// first.
+		// Make the databases read-only before rejoining the cluster. They may still be writable if this node
+		// used to be the only voter.
 		if peers != nil {
 			closing, cancel := context.WithTimeout(ctx, catalog.FenceWait)
 			if err := n.databases.Fence(closing); err != nil {
@@ -419,7 +420,9 @@ func (n *Node) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
 	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
-	n.initial.Close() // Cancel file comparisons first, because closing the cluster waits for the requests that run them.
+	// Cancel any comparison of database files that another node has requested, because closing the cluster
+	// waits for such requests to finish.
+	n.initial.Close()
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())
 	}

@@ -30,7 +30,7 @@ type testNode struct {
 	node atomic.Pointer[Node] // nil while the node is not serving
 }
 
-// start runs a node until its stop function is called or the test ends.
+// start starts a node on free loopback ports. The node runs until its stop function is called or the test ends.
 func start(t *testing.T, cfg Config) *testNode {
 	t.Helper()
 	cfg.Listen, cfg.HTTP = "127.0.0.1:0", "127.0.0.1:0"

@@ -13,7 +13,7 @@ import (
 )
 
 // A node that starts with the archive and token of a running cluster does not bootstrap a second cluster. It
-// fails with an error that names the address to join; with OrJoin it joins instead. Once the cluster has
+// fails with an error that names the address to join; with Config.OrJoin it joins instead. Once the cluster has
 // stopped, a bootstrap succeeds, and the previous cluster can no longer write to the archive.
 func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	t.Parallel()
@@ -52,7 +52,8 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 }
 
 // A node that is given a token, but no peers and no archive, cannot check whether that token's cluster is
-// already running. It logs this when it bootstraps. A node that generates its own token does not.
+// already running. The node says so in its log when it bootstraps. A node that generates its own token logs no
+// such message.
 func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

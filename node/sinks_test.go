@@ -48,8 +48,8 @@ func (i *testWebhook) setStatus(status int) {
 	i.status = status
 }
 
-// A node sends row changes to a sink, reports its progress, and resumes from there after a restart. A sink
-// that responded with 410 Gone is retried after a configuration reload.
+// A node sends row changes to a webhook and reports how far it has got. After a restart it continues with the
+// next unsent change. If the webhook responds with 410 Gone, the node retries after a configuration reload.
 func TestChangesAreSent(t *testing.T) {
 	t.Parallel()
 	in := &testWebhook{status: 200}
@@ -95,8 +95,8 @@ func TestChangesAreSent(t *testing.T) {
 	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
 }
 
-// A new sink does not receive the existing rows until a backfill is requested. After the database is
-// unregistered and registered again, the sink receives a "begin" event and all rows again.
+// A new webhook receives a table's existing rows only when a client requests them with Backfill. After the
+// database is unregistered and registered again, the webhook receives a "begin" event and all rows again.
 func TestSinkGetsExistingRows(t *testing.T) {
 	t.Parallel()
 	in := &testWebhook{status: 200}

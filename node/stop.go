@@ -19,13 +19,14 @@ const (
 	// stepDownBudget limits how long a graceful shutdown tries to hand the primary role to another node. The
 	// final upload to the archive and the hooks derive their time limits from it too.
 	stepDownBudget = 8 * time.Second
-	// unreachableTimeout is how long a shutdown tries to hand over if no other voter responds. It is short
-	// because all nodes may be stopping together.
+	// unreachableTimeout is how long a stopping primary tries to hand over its role if no other voter responds.
+	// It is short because all nodes may be stopping together.
 	unreachableTimeout = 1500 * time.Millisecond
-	// tailTimeout limits the wait for the last commits to reach a quorum.
+	// tailTimeout limits how long a primary that stops without a successor waits for its last commits to reach
+	// a quorum.
 	tailTimeout = time.Second
-	// shutdownBudget is the time that the whole shutdown should fit into. Service managers are configured to
-	// wait 30 s.
+	// shutdownBudget is the time that the whole shutdown should fit into. The systemd, Kubernetes and Compose
+	// files in deploy/ allow 30 s before they kill the node.
 	shutdownBudget = 24 * time.Second
 )
 
@@ -48,8 +49,8 @@ func (n *Node) handoverTimeLeft() time.Duration {
 	return 0
 }
 
-// fenceTimeout returns how long to wait for open write transactions when closing the databases to writers.
-// The result is smaller late in a shutdown, to leave part of shutdownBudget for the remaining steps.
+// fenceTimeout returns how long to wait for open write transactions when making the databases read-only. The
+// result is smaller late in a shutdown, to leave part of shutdownBudget for the remaining steps.
 func (n *Node) fenceTimeout() time.Duration {
 	began := n.stopStarted.Load()
 	if began == nil {
@@ -58,12 +59,12 @@ func (n *Node) fenceTimeout() time.Duration {
 	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
-// handOverBeforeStop tries to make another node primary before this one stops. It does nothing unless this
-// node is the primary.
+// handOverBeforeStop tries to make another node primary before this one stops. It does nothing unless this node
+// is the primary.
 //
-// If the handover fails or failover is paused, it replicates and archives the remaining commits and closes
-// the databases to writers. If this node is the only voter, it just archives the commits. It returns an error
-// if some commits may not have reached a quorum or the archive.
+// If the handover fails or failover is paused, it tries to replicate and archive the remaining commits and to
+// make the databases read-only. If this node is the only voter, it just archives the commits. It returns an
+// error if some commits may not have reached a quorum or the archive.
 func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil
@@ -81,7 +82,8 @@ func (n *Node) handOverBeforeStop() error {
 	n.log.Warn("stopping without a handover; the other nodes can elect a primary when the lease expires", "error", cause)
 	tailErr, err := n.fenceWithoutHandover()
 	if err != nil {
-		// Only warn, because endTerm tries again to close the databases to writers.
+		// Failing to make the databases read-only is only a warning here, because the node tries again when its
+		// term as primary ends.
 		n.log.Warn("cannot fence the databases before stopping", "error", err)
 		if tailErr == nil && n.cluster.Role() == cluster.RolePrimary {
 			tailErr = fmt.Errorf("cannot confirm that other nodes have the last commits: %w", err)
@@ -110,9 +112,9 @@ func (n *Node) handOverToAny() error {
 	}
 }
 
-// fenceWithoutHandover captures the last commits and sends them to the other nodes. If they reach a quorum,
-// it also archives them. It then closes all databases to writers. tailErr describes commits that did not
-// reach a quorum or the archive.
+// fenceWithoutHandover makes all databases read-only on a primary that stops without a successor. It first
+// sends the last commits to the other nodes and, if they reach a quorum, archives them. The tailErr result
+// describes commits that did not reach a quorum or the archive.
 func (n *Node) fenceWithoutHandover() (tailErr, err error) {
 	r := n.roles.Session()
 	if r == nil {

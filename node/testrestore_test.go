@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower performs a test restore, and all nodes report when it happened. A corrupt byte in the middle
-// of the snapshot is detected, repaired with a new snapshot, and reported as an event.
+// A follower tests the archive by restoring a database from it, and all nodes report when that happened. If a
+// byte in the archived snapshot is corrupt, the test restore fails. The primary then emits an event and uploads
+// a new snapshot.
 func TestArchiveTestRestore(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -23,7 +23,7 @@ import (
 
 // trio is a cluster of three voters in the test process. Each runs the same application behind its proxy.
 type trio struct {
-	t      *testing.T // the current subtest
+	t      *testing.T // the running subtest, or the parent test between subtests
 	parent *testing.T
 	dir    string
 	token  string
@@ -254,8 +254,8 @@ func (b *browser) visit(turn int) {
 	}
 }
 
-// Clients of any node's proxy never see the row count decrease, across switchovers and a primary's
-// shutdown. No request fails, except with status 502 if a primary lost its lease unexpectedly.
+// Clients of any node's proxy never see the row count decrease, across switchovers and a primary's shutdown. No
+// request to a running node fails, except with status 502 if a primary lost its lease unexpectedly.
 func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	var (
 		wg   sync.WaitGroup
@@ -294,8 +294,9 @@ func proxiesThroughSwitchover(t *testing.T, w *trio) {
 	over.Store(true)
 	wg.Wait()
 	w.restart(old)
-	// On an overloaded host a primary may lose its lease. The outcome of some writes is then unknown, and their
-	// clients get status 502.
+	// The two switchovers and the shutdown raise the epoch by three. A higher epoch suggests that a primary
+	// lost its lease, as can happen on an overloaded host. The outcome of some writes is then unknown, so
+	// status 502 is acceptable.
 	lapsed := w.primary().status().Epoch > epoch+3
 	reads, local := 0, 0
 	for _, b := range all {

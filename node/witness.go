@@ -63,16 +63,18 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness. The
-// have argument lists the voters that already have the commit.
+// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness (a voter
+// that stores no data). The witness's vote can keep the primary's lease valid even when too few other voters
+// are reachable to store the commit.
 //
-// The check is needed because a witness votes but stores no data. Its vote can keep the primary's lease valid
-// while too few voters are reachable to store the commit.
+// The voters listed in "have" already store the commit, so they count even if they no longer respond.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		return nil // There is no witness, so no check is needed: a primary without a quorum soon loses its lease.
+		// Without a witness, every voter stores data. If too few of them are reachable, the primary soon loses
+		// its lease, so no error is needed here.
+		return nil
 	}
 	var unreachable []string
 	for _, id := range keepers {
