@@ -26,7 +26,9 @@ type fakeBackend struct {
 	ready   error
 	wait    func(ctx context.Context, db string, pos walstream.Position) error
 	change  func(ctx context.Context, what string) error
-	changes atomic.Int64 // number of calls to do, which the state-changing methods and Sync go through
+	// changes counts the operations requested of the backend, such as Switchover, Sync and Verify. Status
+	// queries and Wait do not count.
+	changes atomic.Int64
 	open    atomic.Int64 // returned as Synced.OpenMS
 }
 
@@ -321,8 +323,8 @@ func TestChangingNeedsTheToken(t *testing.T) {
 // clusterTokens returns a Config.Tokens function for a fixed list of tokens.
 func clusterTokens(of ...string) func() []string { return func() []string { return of } }
 
-// start runs a server with the given configuration. It returns a client and a function that stops the
-// server.
+// start runs a server with cfg, after setting a test token and a silent logger in it. It returns a client and a
+// function that stops the server.
 func start(t *testing.T, cfg Config) (*Client, func() error) {
 	t.Helper()
 	cfg.Tokens, cfg.Logger = clusterTokens(testToken), slog.New(slog.DiscardHandler)

@@ -37,8 +37,8 @@ func (n *sqlNode) Do(_ context.Context, q SQLRequest) (SQLAnswer, error) {
 
 const sqlClusterToken = "lsn1-the-token-of-the-cluster"
 
-// sqlServer creates a server with the given SQL token file content, and returns a function that posts an
-// empty pipeline to it.
+// sqlServer creates an HTTP handler whose SQL token file contains the tokens argument. It returns a function
+// that posts an empty list of SQL requests to that handler.
 func sqlServer(t *testing.T, n *sqlNode, tokens string) func(path, token string, header ...string) *httptest.ResponseRecorder {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "sql")
@@ -67,22 +67,26 @@ func sqlServer(t *testing.T, n *sqlNode, tokens string) func(path, token string,
 	}
 }
 
-// An SQL token grants exactly the access listed on its line. Admin tokens and unknown tokens grant none.
+// An SQL token grants exactly the access that its line in the token file lists. Admin tokens and unknown tokens
+// grant no SQL access.
 func TestSQLTokens(t *testing.T) {
 	n := &sqlNode{names: []string{"app", "shop--a", "shop--b"}}
 	post := sqlServer(t, n, "# for the shop\nwriter-of-the-application app:write\nreader-of-the-whole-shop shop--*:read shop--b:write\n")
 	for _, tt := range []struct {
 		path, token string
-		want        string // "DATABASE MAY-WRITE" as passed to the backend, or the status code if the request is rejected
+		// want is the database name and the write permission that reach the backend, such as "app true". If the
+		// request is rejected, want is the HTTP status code.
+		want string
 	}{
 		{"/db/app/v2/pipeline", "writer-of-the-application", "app true"},
 		{"/v2/pipeline", "writer-of-the-application", "app true"},
 		{"/db/shop--a/v2/pipeline", "writer-of-the-application", "403"},
 		{"/db/shop--a/v3/pipeline", "reader-of-the-whole-shop", "shop--a false"},
 		{"/db/shop--b/v3/pipeline", "reader-of-the-whole-shop", "shop--b true"},
-		// ambiguous: the token matches several databases
+		// The path names no database and the token grants access to several, so the request is ambiguous.
 		{"/v3/pipeline", "reader-of-the-whole-shop", "404"},
-		// A database that this node does not know is still accepted, because the primary may have it.
+		// This node has no database shop--c. The server still accepts the request, because the primary may have
+		// that database.
 		{"/db/shop--c/v3/pipeline", "reader-of-the-whole-shop", "shop--c false"},
 		{"/db/app/v3/pipeline", sqlClusterToken, "app true"},
 		{"/db/app/v3/pipeline", "an-admin-token-of-the-node", "403"},
@@ -128,8 +132,8 @@ func TestSQLTokenFiles(t *testing.T) {
 	}
 }
 
-// Headers and paths set the request's options, and an error appears in both the "error" and "message"
-// fields.
+// The headers and the path of an SQL request set its options. An error response has the error text in both its
+// "error" and "message" fields.
 func TestSQLRequests(t *testing.T) {
 	n := &sqlNode{names: []string{"app"}}
 	post := sqlServer(t, n, "writer-of-the-application app:write\n")

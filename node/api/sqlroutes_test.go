@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// cannedSQL is a node with the database "app" that streams a fixed response to every SQL request.
+// cannedSQL is a fake node with the database "app". It streams a fixed response to every SQL request.
 type cannedSQL struct {
 	sqlNode
 	response string
@@ -33,14 +33,16 @@ func startCanned(t *testing.T, origins ...string) *cannedSQL {
 	return n
 }
 
-// cannedReply is a response. Its status is 0 if the server aborted it.
+// cannedReply is an HTTP response as the test client received it. Its status is 0 if the connection failed or
+// the server aborted the response.
 type cannedReply struct {
 	status int
 	header http.Header
 	body   string
 }
 
-// send sends a request with the cluster token, unless header replaces it. It does not follow redirects.
+// send sends an HTTP request and does not follow redirects. The header argument lists alternating names and
+// values. The request carries the cluster token, unless that list sets Authorization.
 func (n *cannedSQL) send(t *testing.T, method, path, body string, header ...string) cannedReply {
 	t.Helper()
 	n.lastRequest = nil
@@ -188,7 +190,8 @@ func TestDumpIsCompleteOrAborted(t *testing.T) {
 		dumpStart + rows + "COMMIT;\n":                200,
 		dumpStart + rows:                              0,
 		dumpStart + "ROLLBACK; -- because: COMMIT;\n": 0,
-		// An earlier version of lsnode sends a pipeline response instead of a dump.
+		// Asked for a dump, a node with an older lsnode version returns ordinary query results instead. The
+		// server must report that as 503.
 		pipelineResponse(): 503,
 	} {
 		n.response = response
@@ -222,7 +225,7 @@ func TestCORS(t *testing.T) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
-	// The page must be able to read errors too.
+	// Error responses need the CORS header as well, so that a web page on an allowed origin can read them.
 	if got := n.send(t, "POST", "/v2/pipeline", "{}", "Origin", listed, "Authorization", ""); got.status != 401 || got.header.Get(allow) != listed {
 		t.Errorf("without a token: %+v", got)
 	}

@@ -28,7 +28,8 @@ func startCountingServer(t *testing.T, h http.Handler) (c *Client, srv *httptest
 			conns.Add(1)
 		}
 	}
-	srv.Config.ReadTimeout = testReadTimeout // must not apply to an upgraded connection
+	// The read timeout must not end a connection that an HTTP Upgrade has switched to the sync protocol.
+	srv.Config.ReadTimeout = testReadTimeout
 	srv.Start()
 	t.Cleanup(srv.Close)
 	return &Client{Address: srv.Listener.Addr().String()}, srv, conns
@@ -37,7 +38,7 @@ func startCountingServer(t *testing.T, h http.Handler) (c *Client, srv *httptest
 // A Syncer uses one connection for all syncs, even after a failed sync, and batches concurrent callers.
 func TestSyncer(t *testing.T) {
 	t.Parallel()
-	var fail error // result of the next sync; set only while no sync is running
+	var fail error // error that the backend returns for a sync; set only while no sync is running
 	hold := make(chan struct{})
 	b := &fakeBackend{change: func(_ context.Context, what string) error {
 		if what != "sync app" {
@@ -79,7 +80,7 @@ func TestSyncer(t *testing.T) {
 	}
 }
 
-// A Syncer reconnects if its connection was closed. It fails if the node is down or rejects the request.
+// A Syncer reconnects if its connection was closed. Sync fails if the node is down or rejects the request.
 func TestSyncerConnectsAnew(t *testing.T) {
 	c, srv, conns := startCountingServer(t, New(Config{Backend: &fakeBackend{}}).Handler())
 	s := c.Syncer("app", 10*time.Second)
@@ -102,10 +103,12 @@ func TestSyncerConnectsAnew(t *testing.T) {
 	}
 }
 
-// Sync does not confirm earlier commits if the node lost and regained the primary role during the call.
+// Sync fails if the node regained the primary role during the call, because commits made before the call may
+// have been lost.
 func TestSyncerAfterLapse(t *testing.T) {
 	b := &fakeBackend{change: func(context.Context, string) error {
-		// The sync must take longer than OpenMS, so that the node appears to have become writable during the call.
+		// The fake node first reports that it has been writable for only 1 ms. A sync that takes longer than
+		// that makes it appear to have become writable during the call.
 		time.Sleep(2 * time.Millisecond)
 		return nil
 	}}
@@ -122,7 +125,8 @@ func TestSyncerAfterLapse(t *testing.T) {
 	}
 }
 
-// A Syncer works with older nodes, which ignore the upgrade and send an ordinary response.
+// A Syncer works with nodes of an older version, which ignore the HTTP Upgrade header and send an ordinary
+// response.
 func TestSyncerWithEarlierVersion(t *testing.T) {
 	h := New(Config{Backend: &fakeBackend{}}).Handler()
 	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -137,7 +141,7 @@ func TestSyncerWithEarlierVersion(t *testing.T) {
 	}
 }
 
-// Sync times out if the node accepts the upgrade and then hangs.
+// Sync times out if the node accepts the HTTP Upgrade to the sync protocol and then hangs.
 func TestSyncerOfHungNode(t *testing.T) {
 	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
@@ -164,8 +168,8 @@ func TestSyncerOfHungNode(t *testing.T) {
 	}
 }
 
-// Each line sent on an upgraded sync connection gets a response line "STATUS JSON". A stopping node closes
-// the connection.
+// After an HTTP Upgrade to the sync protocol, the server answers each line with one line: a status code and a
+// JSON body. A stopping server closes the connection.
 func TestSyncLines(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	conn, err := net.Dial("tcp", c.Address)
@@ -192,7 +196,8 @@ func TestSyncLines(t *testing.T) {
 	}
 }
 
-// The server closes the connection instead of buffering an overlong line.
+// If a client of the sync protocol sends an overlong line, the server closes the connection instead of
+// buffering the line.
 func TestSyncLineIsBounded(t *testing.T) {
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	defer stop() //nolint:errcheck // what it returns is tested elsewhere
@@ -217,8 +222,9 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// Sync must succeed if the node became writable shortly before the call, even if a slow response makes it
-// look as if that happened during the call.
+// A slow response must not make Sync fail. Sync fails if the node became writable during the call, because
+// earlier commits may then be lost. Here the node became writable shortly before the call, and the slow
+// response makes that timing ambiguous.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

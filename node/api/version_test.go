@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Each version in the list is newer than those before it. Unparsable versions compare as 0.
+// CompareVersions orders versions from oldest to newest. It returns 0 if a version cannot be parsed.
 func TestCompareVersions(t *testing.T) {
 	order := []string{
 		"v0.0.0-20250101000000-0123456789ab", "v0.0.0-20250102000000-000000000000+dirty", "v0.9.0", "v0.10.0-alpha.2", "v0.10.0-alpha.10",

@@ -59,8 +59,8 @@ func TestFullVoterIsNoted(t *testing.T) {
 	}
 }
 
-// If the cluster was recovered without this node, the status must not suggest removing a dead voter,
-// because that voter may be the recovered host.
+// A node's status must not advise removing a dead voter if "lsnode recover" has rebuilt the cluster without
+// that node. The voter that looks dead may be the host that runs the rebuilt cluster.
 func TestMissedRecoveryReplacesAdvice(t *testing.T) {
 	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
 	s.SetMissedRecovery()

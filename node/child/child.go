@@ -30,14 +30,15 @@ type Config struct {
 
 	Dir string   // working directory; default: that of this process
 	Env []string // NAME=VALUE entries that extend or override the environment of this process
-	// Supervise restarts the application with back-off whenever it exits on its own or cannot be started.
+	// Supervise makes the Child restart the application with back-off if it exits on its own or cannot be
+	// started.
 	Supervise bool
 }
 
 // Ended is the error that reports the application's exit status, whether it exited on its own or was
 // stopped.
 type Ended struct {
-	Status int // as in a shell: 128 plus the signal number if killed by a signal
+	Status int // exit status as a shell reports it: 128 plus the signal number if a signal killed the process
 }
 
 // Error implements the error interface.
@@ -45,12 +46,12 @@ func (e *Ended) Error() string {
 	return fmt.Sprintf("the application exited with status %d", e.Status)
 }
 
-// Life describes whether the application should run, and for which epoch. Requesting a different Life
-// restarts the application. The zero value means that the application does not run.
+// Life is the desired state of the application: whether it should run, and for which epoch. Changing from one
+// running Life to another restarts the application. The zero value means that the application should not run.
 type Life struct {
 	Runs bool
-	// Epoch is the epoch in which this node is primary, so that becoming primary again restarts the
-	// application. It is 0 if the run does not depend on being primary.
+	// Epoch is the epoch in which this node is primary, or 0 if the application is not started for a particular
+	// epoch. Each promotion has a new epoch, and requesting a new epoch restarts the application.
 	Epoch uint64
 }
 
@@ -58,13 +59,17 @@ type Life struct {
 type Child struct {
 	config Config
 
-	mu      sync.Mutex
-	wanted  Life            // the run requested by Want; guarded by mu
-	current Life            // the run in progress; guarded by mu
-	up      bool            // some process of the application is running; guarded by mu
-	program Program         // used for the next start; guarded by mu
-	state   State           // guarded by mu; State fills in the field Wanted
-	change  notify.Notifier // notified when any field that mu guards changes
+	mu     sync.Mutex
+	wanted Life // desired state of the application, as last passed to Want; guarded by mu
+	// current is the desired state for which the running application was started, or zero if it is not running.
+	// It is guarded by mu.
+	current Life
+	up      bool    // some process of the application is running; guarded by mu
+	program Program // how to start the application the next time; guarded by mu
+	// state is the status that [Child.State] returns, except for the Wanted field, which that method computes.
+	// It is guarded by mu.
+	state  State
+	change notify.Notifier // notified when any field that mu guards changes
 }
 
 // New returns a Child whose application is not running.
@@ -77,12 +82,12 @@ func New(config Config) *Child {
 	return &Child{config: config, program: Program{Command: config.Command, Dir: config.Dir, Env: config.Env}}
 }
 
-// Want requests that the application be started, restarted or stopped, so that its current run is the given
-// Life. It does not block.
+// Want sets the desired state of the application: whether it should run, and for which epoch. [Child.Run] then
+// starts, restarts or stops the application to match. Want does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives returns the application's current run, or the zero Life if the application is not running or is
-// about to be stopped.
+// Lives returns the value passed to [Child.Want] for which the running application was started. It returns the
+// zero value if the application is not running, or if Want or Restart has asked it to stop.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,7 +134,8 @@ type request struct {
 	restarts uint64
 }
 
-// next returns the current request and program, and a channel that is closed at the next change.
+// next returns the application's desired state, how to start the application, and a channel that is closed when
+// the Child next changes.
 func (c *Child) next() (request, Program, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -140,20 +146,20 @@ func (c *Child) next() (request, Program, <-chan struct{}) {
 // SIGUSR2 to the application, and restarts the application if such a signal ends it.
 //
 // Run returns an error if the application cannot be started, and an [*Ended] if the application exits on its
-// own for another reason. With Config.Supervise, and while [State.Trial] is set, it retries with back-off
-// instead.
+// own for another reason. In two cases it retries with back-off instead: if Config.Supervise is set, or if
+// [Child.Restart] has deployed a release that [Child.Confirm] has not accepted yet.
 //
-// When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT.
-// It then returns nil, or an [*Ended] if the application exited with a failure status.
+// When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT. It
+// then returns nil, or an [*Ended] if the application exited with a failure status.
 func (c *Child) Run(ctx context.Context) error {
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGINT)
 	defer signal.Stop(signals)
 	defer c.set(func() { c.up = false })
 	var (
-		stopStatus int              // exit status of the last run, if it was told to stop
-		failed     request          // the request whose last run has failed
-		retry      <-chan time.Time // fires when that request may run again; nil if it may run now
+		stopStatus int              // the application's last exit status, if it exited because it was told to stop
+		failed     request          // the desired state that was in effect when the application last failed
+		retry      <-chan time.Time // fires when the back-off after a failure is over; nil if there is no back-off
 	)
 	for ctx.Err() == nil {
 		req, program, change := c.next()
@@ -191,14 +197,17 @@ func (c *Child) Run(ctx context.Context) error {
 	return nil
 }
 
-// runLife runs the application once, and returns when all its processes have exited.
+// runLife starts the application once, and waits until it exits or must be stopped. Before returning, it
+// terminates the application's remaining processes.
 func (c *Child) runLife(ctx context.Context, req request, program Program, signals <-chan os.Signal) (end exit) {
 	var output *tail
 	if c.config.Supervise || req.restarts > 0 {
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	defer func() { // Read Trial when the run ends, because Restart may have set it after req was read.
+	// While a new release is unconfirmed (State.Trial), a failure is retried. Read that flag after the
+	// application has exited, because Restart may have set it in the meantime.
+	defer func() {
 		state, _ := c.State()
 		end.trial = state.Trial
 	}()
@@ -274,10 +283,10 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 
 // process is the process group of one run of the application.
 type process struct {
-	pid    int      // ID of the first process and of the group
+	pid    int      // process ID of the group's leader, which is also the group ID
 	gate   *os.File // writing a line to this pipe lets the command start
 	out    outputs
-	ended  chan struct{} // closed when the first process has exited
+	ended  chan struct{} // closed when the process group's leader has exited
 	status int           // exit status; valid once ended is closed
 }
 
@@ -286,8 +295,8 @@ type process struct {
 // Config.Group has received its process group ID.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
-// start starts the first process of the group, which blocks until release is called. If output is not
-// nil, it receives a copy of stdout and stderr.
+// start starts the application's shell in a new process group. The shell does not run the command until
+// [process.release] is called. If the output argument is not nil, it receives a copy of stdout and stderr.
 //
 // Pdeathsig kills the child when the OS thread that started it exits. A goroutine locked to its thread
 // therefore starts the child and waits for it, which keeps the thread alive until the child exits.
@@ -313,7 +322,9 @@ func start(program Program, output *tail, log *slog.Logger) (*process, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	p := &process{gate: gate, out: out, ended: make(chan struct{})}
 	started := make(chan error)
-	go func() { // awaitExit waits for this goroutine through p.ended
+	// This goroutine starts the process and ends when the process has exited. Callers wait for it on the
+	// p.ended channel.
+	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
@@ -334,7 +345,8 @@ func start(program Program, output *tail, log *slog.Logger) (*process, error) {
 	return p, nil
 }
 
-// release lets the command start. A write error means that the process has died, which p.ended reports.
+// release lets the waiting shell run the application's command. It ignores a write error, which means that the
+// shell has died; the p.ended channel reports that.
 func (p *process) release() {
 	_, _ = p.gate.WriteString("\n")
 	_ = p.gate.Close()
@@ -389,12 +401,12 @@ func groupHasLiveProcess(group int) bool {
 	return false
 }
 
-// killTimeout limits the wait for the group to disappear after SIGKILL.
+// killTimeout limits the wait for the application's process group to disappear after SIGKILL.
 const killTimeout = time.Second
 
-// awaitExit waits for the whole process group to exit. Once the first process has exited, it sends SIGTERM
-// to the rest. After the grace period it sends SIGKILL. If processes remain killTimeout later, it gives up
-// on all but the first process.
+// awaitExit waits for the whole process group to exit. When the group's leader exits, awaitExit sends SIGTERM
+// to the other processes. After the grace period, it sends SIGKILL to the group. It always waits for the
+// leader, but stops waiting for the others killTimeout after the SIGKILL.
 func (p *process) awaitExit(grace time.Duration) {
 	kill := time.NewTimer(grace)
 	defer kill.Stop()

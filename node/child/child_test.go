@@ -100,8 +100,8 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// Requesting a different Life restarts the application, even right after a request to stop. The first run
-// ends before the second starts, and Lives returns the zero value in between.
+// Requesting a new epoch restarts the application, even right after a request to stop. The old process exits
+// before the new one starts. In between, Child.Lives reports that no application is running.
 func TestRestartsForAnotherLife(t *testing.T) {
 	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}
@@ -171,7 +171,8 @@ func TestIsKilledAfterGrace(t *testing.T) {
 	}
 }
 
-// Processes that outlive the first process are terminated before Run returns.
+// If the application's shell exits and leaves background processes behind, they are terminated before Run
+// returns.
 func TestLeavesNothingBehind(t *testing.T) {
 	b := newFixture(t, 0, "sh -c 'trap \"sleep 0.1; echo late >> $1; exit 0\" TERM; echo up >> $1; while :; do sleep 0.01; done' sh $notes & while ! test -s $notes; do sleep 0.01; done; exit 5")
 	b.c.Want(Life{Runs: true})
@@ -197,8 +198,8 @@ func TestSignalsArePassedOn(t *testing.T) {
 	b.awaitLine("hup")
 }
 
-// The command must not run if the node dies before calling process.release. At that point the guard may not
-// know the process group yet, and so could not kill it.
+// The application's command must not run if the node dies right after starting the shell. The guard (the node's
+// watchdog process) may not know the process group yet, and so could not kill the command.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start(Program{Command: "echo begun >> " + filepath.Join(t.TempDir(), "notes")}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {

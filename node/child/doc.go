@@ -1,21 +1,23 @@
-// Package child runs the operator's application as a child process of a node, for as long as the node runs
-// or holds a role. One run of the application is called a life.
+// Package child runs the operator's application as a child process of a node, for as long as the node runs or
+// is primary. The node calls [Child.Want] to say whether the application should be running.
 //
-//	Want(life) ──▶ start ──▶ running ──▶ another life or none is wanted, or the node stops:
-//	     ▲                      │        SIGTERM, grace period, SIGKILL
-//	     └──────────────────────┴──▶ the application exits on its own: Run returns its status
+//	Want ──▶ start ──▶ running ──▶ a restart or stop is requested, or the node stops:
+//	  ▲                   │        SIGTERM, grace period, SIGKILL
+//	  └───────────────────┴──▶ the application exits on its own: Run returns its status
 //
-// The command runs in a shell with its own process group, and signals go to the whole group. When the
-// group's first process exits, the rest of the group is terminated before the application counts as
-// stopped, so two lives never overlap. If the node is killed, the kernel kills the first process and the
-// node's guard kills the rest of the group.
+// The command runs in a shell with its own process group, and signals go to the whole group. When that shell
+// exits, the rest of the group is terminated before the application counts as stopped. This keeps two runs of
+// the application from overlapping. If the node is killed, the kernel kills the shell, and the node's guard (a
+// separate watchdog process) kills the rest of the group.
 //
-// By default, an application that exits on its own is not restarted. The node then shuts down gracefully:
-// a primary hands over, and the application starts on the new primary. There are three exceptions:
+// By default, an application that exits on its own is not restarted. The node then shuts down gracefully: a
+// primary hands over, and the application starts on the new primary. There are three exceptions:
 //
-//   - An application that a forwarded signal has ended is restarted immediately.
-//   - With Config.Supervise, the application is restarted with back-off after every exit.
-//   - The same applies between [Child.Restart] and [Child.Confirm], while a new release is on trial.
+//   - The node forwards SIGHUP, SIGUSR1 and SIGUSR2. If one of them ends the application, it restarts
+//     immediately.
+//   - With Config.Supervise, the application is restarted with back-off.
+//   - It is also restarted with back-off after [Child.Restart] deploys a release, until [Child.Confirm] accepts
+//     it.
 //
 // This package does not check whether the application is healthy.
 package child

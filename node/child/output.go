@@ -19,24 +19,24 @@ const flushTimeout = time.Second
 
 // outputs holds the stdout and stderr of one run of the application.
 //
-// If the node's output is a file or terminal and tail is nil, the application writes to it directly.
-// Otherwise the application writes to a pipe, which is copied to the node's output through a non-blocking
-// writer. Without that, a log reader that hangs or exits would block or kill the application, and the node
-// would stop with it.
+// If the node's output is a file or terminal, the application writes to it directly, unless its latest output
+// must be retained in memory. Otherwise the application writes to a pipe, which is copied to the node's output
+// through a non-blocking writer. Without that writer, a log reader that hangs or exits would block or kill the
+// application, and the node would stop with it.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
-	tail           *tail // receives everything that is copied; may be nil
+	tail           *tail // retains the end of the application's output; may be nil
 }
 
-// outputCopy is a pipe whose content is copied to one output of this process.
+// outputCopy is a pipe that carries the application's output to this process's stdout or stderr.
 type outputCopy struct {
 	writeEnd *os.File      // the write end, passed to the application
 	done     chan struct{} // closed when copying has finished
 }
 
-// openOutputs returns the files through which the application writes to stdout and stderr. If last is
-// not nil, it receives a copy of both.
+// openOutputs returns the files through which the application writes to stdout and stderr. If the *tail
+// argument is not nil, it receives a copy of both streams.
 func openOutputs(stdout, stderr *os.File, last *tail, log *slog.Logger) (outputs, error) {
 	o := outputs{stdout: stdout, stderr: stderr, tail: last}
 	copied := func(info os.FileInfo) bool { return last != nil || isPipe(info) }
@@ -77,7 +77,7 @@ func (o *outputs) open(at **os.File, log *slog.Logger) error {
 	if o.tail != nil {
 		from = io.TeeReader(r, o.tail)
 	}
-	go func() { // close waits up to flushTimeout for this goroutine
+	go func() { // outputs.close waits up to flushTimeout for this goroutine
 		defer close(done)
 		defer r.Close()
 		_, _ = io.Copy(out, from) // returns when the last writer has closed the pipe
@@ -111,7 +111,7 @@ func (o *outputs) close() {
 // tailBytes is how much of the application's most recent output is retained.
 const tailBytes = 4096
 
-// tail retains the end of the output of one run. It is safe for concurrent use.
+// tail retains the last bytes of output from one run of the application. It is safe for concurrent use.
 type tail struct {
 	mu        sync.Mutex
 	text      []byte // guarded by mu
@@ -129,8 +129,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// String returns the retained output, without a truncated first line if other lines follow. It returns ""
-// for a nil tail.
+// String returns the retained output. If older output was dropped, it omits the first line, which may be
+// incomplete, unless that is the only line. It returns "" for a nil tail.
 func (t *tail) String() string {
 	if t == nil {
 		return ""

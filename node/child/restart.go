@@ -7,12 +7,14 @@ import (
 )
 
 const (
-	// minRetryDelay is the delay after a first failure. It doubles with each further one, up to maxRetryDelay.
+	// minRetryDelay is the delay before restarting the application after its first failure. The delay doubles
+	// with each further failure, up to maxRetryDelay.
 	minRetryDelay = 250 * time.Millisecond
 	maxRetryDelay = 30 * time.Second
 	// stableAfter is how long the application must stay up before its failure count is reset.
 	stableAfter = 30 * time.Second
-	// hangupWindow is how long after a forwarded SIGHUP any exit is attributed to that signal.
+	// hangupWindow is the period after forwarding SIGHUP to the application in which an exit counts as caused
+	// by that signal.
 	hangupWindow = 2 * time.Second
 )
 
@@ -26,19 +28,22 @@ type Program struct {
 // State is a snapshot of a [Child].
 type State struct {
 	Wanted bool      // the application should be running
-	PID    int       // ID of the first process; 0 if it has exited or has been told to stop
+	PID    int       // ID of the application's top-level process; 0 if it is not running or has been told to stop
 	Run    uint64    // number of starts so far, which identifies the current or last run
-	Since  time.Time // time of the last start or exit
+	Since  time.Time // when the application last started, exited or failed to start
 
 	Restarts uint64 // number of calls to [Child.Restart]
-	Applied  uint64 // value of Restarts when the current or last run started; less than Restarts while a restart is pending
-	// Trial is true from a [Child.Restart] that restarts the application until [Child.Confirm] accepts one of
-	// the following runs. Meanwhile a failure is retried instead of ending Run.
+	// Applied is the value that Restarts had when the application last started. It is less than Restarts while
+	// a restart is pending.
+	Applied uint64
+	// Trial is true while a new release of the application is unconfirmed. [Child.Restart] sets it if the
+	// application should be running, and [Child.Confirm] clears it. While it is set, a failed application is
+	// restarted with back-off instead of making [Child.Run] return.
 	Trial bool
 
-	// Failures counts the consecutive runs that exited on their own or could not be started. An exit caused by
-	// a forwarded signal does not count. The count is reset by Restart, and once a run has lasted for 30
-	// seconds.
+	// Failures counts how many times in a row the application has exited on its own or failed to start. An exit
+	// caused by a signal that the node forwarded does not count. The count is reset by Restart, and once the
+	// application has stayed up for 30 seconds.
 	Failures   int
 	Failure    string // describes the most recent failure; empty if Failures is 0
 	BackingOff bool   // the last run has failed, and the next one has not started yet
@@ -64,11 +69,11 @@ func (c *Child) State() (State, <-chan struct{}) {
 	return s, c.change.Next()
 }
 
-// Restart sets the program for all later runs. If the application should be running, Restart also has the
-// current run replaced by a new one, without back-off, and returns true. It does not block.
+// Restart sets the program for all later starts of the application. If the application should be running,
+// Restart also requests a restart without back-off, and returns true. It does not block.
 //
-// The new run is on trial: until Confirm is called, a failure is retried as with Config.Supervise, so that a
-// bad release does not stop the node.
+// After that restart and until [Child.Confirm] accepts the new program, a failed application is restarted with
+// back-off. A bad release therefore does not stop the node.
 func (c *Child) Restart(program Program) (restarting bool) {
 	c.set(func() {
 		c.program, restarting = program, c.wanted.Runs
@@ -78,8 +83,9 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	return restarting
 }
 
-// Confirm ends the trial that Restart began, if the given run ([State.Run]) was started after the last
-// Restart and is still running.
+// Confirm accepts the release that [Child.Restart] deployed. From then on, a failed application is retried only
+// with Config.Supervise. The run argument is a value of [State.Run]. Confirm does nothing unless that run
+// started after the last Restart and is still running.
 func (c *Child) Confirm(run uint64) {
 	c.set(func() {
 		if s := &c.state; s.Run == run && s.PID != 0 && s.Applied == s.Restarts {
@@ -88,21 +94,21 @@ func (c *Child) Confirm(run uint64) {
 	})
 }
 
-// exitCause is the reason why a run ended.
+// exitCause is the reason why a run of the application ended.
 type exitCause int
 
 const (
 	exited   exitCause = iota // the application exited on its own, or could not be started
 	stopped                   // the application was told to stop
-	signaled                  // a forwarded signal ended the application
+	signaled                  // a signal that the node forwarded to the application ended it
 )
 
-// exit describes the end of a run.
+// exit describes how one run of the application ended.
 type exit struct {
 	cause  exitCause
 	status int
 	err    error // why the application could not be started
-	trial  bool  // the value of State.Trial at the end
+	trial  bool  // a new release was still unconfirmed (State.Trial) when the application ended
 }
 
 func (e exit) reason() string {
@@ -112,7 +118,8 @@ func (e exit) reason() string {
 	return fmt.Sprintf("the application exited with status %d", e.status)
 }
 
-// recordFailure counts a failed run of req, and returns the delay before the next attempt.
+// recordFailure records that the application exited on its own or could not be started, and returns the delay
+// before the next attempt. If Restart has been called since req was read, it records nothing and returns 0.
 func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	c.set(func() {
 		s := &c.state
@@ -133,7 +140,7 @@ func retryDelay(failures int) time.Duration {
 	return min(minRetryDelay<<min(failures-1, 16), maxRetryDelay)
 }
 
-// forwardedSignals records when each signal was last forwarded to a run.
+// forwardedSignals records when each signal was last forwarded to the running application.
 type forwardedSignals map[syscall.Signal]time.Time
 
 // explain reports whether a forwarded signal caused an exit with the given status. That is the case if the

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// runChild runs a Child whose application is wanted, until the test ends.
+// runChild runs a Child until the test ends, and asks it to start its application.
 func runChild(t *testing.T, config Config) *fixture {
 	b := &fixture{t: t, c: New(config), ended: make(chan error, 1)}
 	ctx, stop := context.WithCancel(context.Background())
@@ -76,14 +76,14 @@ func TestSuperviseRestartsAfterAnyExit(t *testing.T) {
 	}
 }
 
-// Even without Supervise, a failure between Restart and Confirm is retried. After Confirm, an exit of the
-// application ends Run.
+// After Restart deploys a new release, an application that fails is started again, even without
+// Config.Supervise. Once Confirm has accepted the release, an exit of the application makes Child.Run return.
 func TestRestartIsOnTrialUntilConfirmed(t *testing.T) {
 	b := runChild(t, Config{Command: "exec sleep 1000"})
 	first := b.awaitState("the first run", func(s State) bool { return s.PID != 0 })
 	dir := t.TempDir()
 	b.c.Restart(Program{Command: "true", Dir: filepath.Join(dir, "missing")})
-	b.c.Confirm(first.Run) // must be ignored, because this run predates the Restart
+	b.c.Confirm(first.Run) // must be ignored, because it confirms a process that started before the Restart
 	b.awaitState("a failed start", func(s State) bool { return s.Trial && strings.Contains(s.Failure, "working directory") })
 	b.c.Restart(Program{Command: `echo "$WORD $PWD"; while ! test -e stop; do sleep 0.02; done; exit 3`, Dir: dir,
 		Env: []string{"WORD=new"}})

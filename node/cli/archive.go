@@ -90,8 +90,8 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
 // describeParent returns the FOLLOWS column of "archive list": the epoch that preceded e, and the TXID after
-// which e took over. It returns "(not read)" if a restore does not use e by default, and "-" if no epoch
-// preceded e.
+// which e took over. It returns "-" if no epoch preceded e. If e is neither the newest epoch nor one of its
+// ancestors, it returns "(not read)", because a default restore does not read such an epoch.
 func describeParent(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:

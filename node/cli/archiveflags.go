@@ -43,8 +43,8 @@ func nonEmptyURLs(urls []archiveURL) (all []string) {
 	return all
 }
 
-// archiveDestinations returns the status of each archive destination. If a.Places is empty, the archive has
-// a single destination, whose status is built from the other fields of a.
+// archiveDestinations returns the status of each store that the archive is written to. If a.Places is empty,
+// there is a single store, and its status is built from the archive's overall status.
 func archiveDestinations(a api.Archive) []api.ArchivePlace {
 	if len(a.Places) > 0 {
 		return a.Places
@@ -56,18 +56,19 @@ func archiveDestinations(a api.Archive) []api.ArchivePlace {
 type archiveFlags struct {
 	Archive []archiveURL `help:"Archive to use if no URL is passed, as for lsnode run. If repeated, the readable destination with the newest state is used." placeholder:"URL" sep:"none"`
 	identityFlag
-	spool  string   // directory for restore data that does not fit in memory
-	silent []string // URLs of the destinations that timed out; a command waits for each only once
+	spool  string   // directory for temporary files while a restore reads commits that are not archived yet
+	silent []string // URLs of the archive destinations that timed out; later searches for a database skip them
 }
 
-// find locates databases in an archive. The named argument is a URL, the name of a database in --archive, or
-// "" for all databases in --archive. If --archive lists several destinations, each database is read from the
-// one that has the newest restore point for target.
+// find locates databases in an archive. Its string argument is a URL, the name of a database in --archive, or
+// "" for all databases in --archive. If --archive lists several stores, each database is read from the store
+// with the newest restore point for target.
 //
-// Commands that only examine the archive set inspect. They then also get databases that cannot be restored.
+// If inspect is true, the caller only examines the archive, so find also returns databases that cannot be
+// restored.
 //
-// In a two-host cluster, the archive can act as the third voter, and in that role stores recent commits that
-// are not archived yet. Unless inspect is set, the returned stores include those commits.
+// In a two-host cluster, the archive can act as the third voter, and then holds recent commits that are not
+// archived yet. If inspect is false, a database's store includes those commits, except in a client-only build.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)
@@ -134,27 +135,30 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	return all, nil
 }
 
-// errEmptyArchive describes a location without backups. That is an error, because an archive that lost its
-// content looks the same as a new one.
+// errEmptyArchive indicates that an archive URL is readable but holds no backups. That is an error, because an
+// archive that lost its content looks the same as a new one.
 var errEmptyArchive = errors.New("the location is readable but has no backups; this is normal until a node has archived there")
 
-// nameHintTimeout limits how long a command that has already failed spends on listing databases for its error.
+// nameHintTimeout limits the time spent listing an archive's databases for a "database not found" error
+// message.
 const nameHintTimeout = 5 * time.Second
 
-// withDatabaseNames adds the names of the databases at places to err, which reports that the database name
-// was not found. It returns err unchanged if it cannot list any, or if name is among them.
+// withDatabaseNames extends err, a "database not found" error, with a list of the databases in the given
+// archive stores. It returns err unchanged if it cannot list any database, or if the list includes the
+// requested name.
 func (a *app) withDatabaseNames(err error, name string, places []restore.Place) error {
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
 	search := restore.Search{Timeout: restore.ShortPatience}
-	names, _ := search.Databases(ctx, places) // The caller needs err, not the listing's error.
+	names, _ := search.Databases(ctx, places) // Ignore a failed listing: the caller needs the original error.
 	if len(names) == 0 || slices.Contains(names, name) {
 		return err
 	}
 	return fmt.Errorf("%w; the archive contains: %s", err, strings.Join(names, ", "))
 }
 
-// withSiblingNames is like withDatabaseNames for a URL whose last path element may be a mistyped database name.
+// withSiblingNames extends err for a URL whose last path element may be a mistyped database name. It appends
+// the names of the databases that are archived under the parent URL, if there are any.
 func (a *app) withSiblingNames(err error, url string, options open.Options) error {
 	at, parseErr := open.Parse(url)
 	if parseErr != nil {
@@ -168,10 +172,11 @@ func (a *app) withSiblingNames(err error, url string, options open.Options) erro
 		Open: func(ctx context.Context) (store.Store, error) { return above.Open(ctx, options) }}})
 }
 
-// noteWaiting tells the operator that a destination is slow to respond.
+// noteWaiting tells the operator that the archive store at url is slow to respond.
 func (a *app) noteWaiting(url string) { a.messagef("waiting for archive destination %s\n", url) }
 
-// resolveWithNotice calls resolveLocation, and prints a notice if the destination is slow to respond.
+// resolveWithNotice determines whether url refers to an archived database, a Litestream replica or an entire
+// archive. It prints a notice if the store is slow to respond.
 func (a *app) resolveWithNotice(url string, options open.Options) (*archiveLocation, error) {
 	places, err := parseDestinations([]string{url}, options)
 	if err != nil {
@@ -198,8 +203,8 @@ func parseDestinations(urls []string, options open.Options) (places []restore.Pl
 	return places, nil
 }
 
-// newestLocation returns the destination with the database's newest restore point for target. It prints a
-// message for each destination that could not be used.
+// newestLocation returns the archive store that has the database's newest restore point for target. It prints a
+// message for each other store that failed, except for those that timed out.
 func (a *app) newestLocation(search restore.Search, places []restore.Place, name string,
 	target restore.Target) (*archiveLocation, error) {
 	point, rest, err := search.Newest(a.ctx, places, name, target)
@@ -229,8 +234,8 @@ func (a *app) firstWithData(places []restore.Place, name string, restoreErr erro
 	return nil, restoreErr
 }
 
-// findOne locates exactly one database to restore, by URL or by its name in --archive. It returns a usage
-// error if several databases match.
+// findOne locates a database to restore, by URL or by its name in --archive. If neither is given, it selects
+// the only database in --archive, and returns a usage error if there are several.
 func (f *archiveFlags) findOne(a *app, named string, target restore.Target) (*archiveLocation, error) {
 	all, err := f.find(a, named, target, false)
 	if err != nil {

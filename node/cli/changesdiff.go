@@ -97,7 +97,9 @@ func (c *changesCmd) restoreTemporary(a *app, target restore.Target) (d temporar
 	if removeErr := os.RemoveAll(dir); err != nil {
 		return d, errors.Join(err, removeErr)
 	} else if removeErr != nil {
-		d.dir = dir // Windows cannot remove an open file.
+		// Removal fails on Windows, because the file is open. Remember the directory, so that the close method
+		// removes it later.
+		d.dir = dir
 	}
 	return d, nil
 }
@@ -142,8 +144,8 @@ func (c *changesCmd) printDiff(a *app, before, after filePages, txid uint64) (co
 	return count, keyed.Flush()
 }
 
-// warnUnknownTables prints a warning for each --table value that names no table in tables. Internal tables
-// do not count.
+// warnUnknownTables prints a warning for each --table value that matches none of the given tables. A match with
+// an internal table does not count.
 func (c *changesCmd) warnUnknownTables(a *app, tables []*rows.Table) {
 	for _, name := range c.Table {
 		if !slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(t.Name, name) }) {
@@ -170,7 +172,7 @@ func pagesOf(f *os.File, r restore.Result) filePages {
 // PageCount returns the size of the database in pages.
 func (p filePages) PageCount() uint32 { return p.count }
 
-// Page reads page number no. The first page is 1.
+// Page reads the page with the given number. The first page is 1.
 func (p filePages) Page(no uint32) ([]byte, error) {
 	b := make([]byte, p.size)
 	_, err := p.file.ReadAt(b, int64(no-1)*int64(p.size))

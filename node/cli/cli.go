@@ -71,14 +71,14 @@ type app struct {
 	out, err io.Writer // out receives results, err receives messages and the log
 	// settings supplies flag values from the environment and the configuration file.
 	settings  *settings
-	installed installation                            // where to find this host's node if no flag names one
+	installed installation                            // paths of the node installed on this host, which commands use by default
 	runNode   func(context.Context, nodeConfig) error // runs a node until the context is canceled
-	program   Program                                 // The version and the demo implementation, from package main.
+	program   Program                                 // the version and the demo implementation, from package main
 	args      []string                                // the command line, without the program name
 	command   string                                  // name of the command; set when the command line is parsed
 	// level is the name of the log level. Parsing the command line sets it, and so does a configuration reload.
 	level    string
-	logLevel slog.LevelVar // Minimum log level, shared by all loggers.
+	logLevel slog.LevelVar // minimum level of the loggers that app.logger returns
 }
 
 // usageError wraps an error caused by wrong usage. It results in exit status 2.

@@ -10,8 +10,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Running a node requires Linux and cgo, for SQLite. A build without them is only a client of remote nodes
-// and archives, so the commands that need a local node are replaced by a stub.
+// Running a node requires Linux and cgo, for SQLite. A build without them is only a client of remote nodes and
+// archives. In such a build, a stub replaces the commands that depend on the node's code.
 
 type (
 	runCmd        = hostCmd
@@ -37,7 +37,7 @@ type hostCmd struct {
 	Args []string `arg:"" optional:"" passthrough:"" help:"The command's arguments on Linux."`
 }
 
-// Run returns an error that explains what the command requires and how to get it.
+// Run returns an error that explains why this build lacks the command and how to get a build that has it.
 func (hostCmd) Run(ctx *kong.Context) error {
 	const works = "restore, archive, and commands for a remote node, such as status --http, work in this build"
 	if runtime.GOOS == "linux" {

@@ -22,12 +22,12 @@ type completion struct {
 	node        *kong.Node   // the command recognized so far
 	flag        *kong.Flag   // the flag whose value comes next, or nil
 	args        int          // number of positional arguments so far
-	afterDashes bool         // True after "--", which ends the flags.
+	afterDashes bool         // true after "--", which ends the flags
 	given       []*kong.Flag // flags already on the command line
 }
 
-// completeWords returns the completions of the last element of words, given the preceding ones. words does
-// not include the program name.
+// completeWords returns the shell completions for the last word of a command line. The words argument is that
+// command line, without the program name.
 func completeWords(model *kong.Application, words []string) []candidate {
 	words = joinAssignments(words)
 	c := &completion{node: model.Node}
@@ -58,7 +58,7 @@ func joinAssignments(words []string) (joined []string) {
 	return joined
 }
 
-// consume advances the state past one complete word.
+// consume updates the completion state with one fully typed word of the command line.
 func (c *completion) consume(word string) {
 	switch {
 	case c.flag != nil:

@@ -39,8 +39,8 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	if checked.settings == nil {
 		return err
 	}
-	// Unused keys and paths that start with "~" fail the check. A running node only warns about them, because
-	// earlier versions accepted them.
+	// Keys that a node ignores fail the check, and so do paths that start with "~". A running node only warns
+	// about them, so that files written for earlier versions keep working.
 	mistakes := append(checked.settings.unusedKeys(k.Model, checked.command, "run", "join"), checked.settings.homePaths()...)
 	if len(mistakes) > 0 {
 		return errors.Join(errors.New(strings.Join(mistakes, "\n")), err)
@@ -67,18 +67,21 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 
 // checkedFile is the result of validating a configuration file.
 type checkedFile struct {
-	config   node.Config
-	settings *settings // the parsed file, even if it is invalid; nil if it could not be parsed
-	command  string    // the command that the file is for: "run" or "join"
-	keys     []string  // the keys that the file sets, sorted
-	missing  []string  // required settings that must come from flags or the environment
+	config node.Config
+	// settings holds the file's settings. It is nil if they could not be read or parsed, but set if only their
+	// later validation failed.
+	settings *settings
+	command  string   // the command that the file is for: "run" or "join"
+	keys     []string // the keys that the file sets, sorted
+	missing  []string // required settings that must come from flags or the environment
 }
 
 // maxFileErrors is the maximum number of errors that checkWholeFile reports.
 const maxFileErrors = 20
 
-// checkWholeFile is like checkFile, but reports several errors. The parser stops at the first invalid key,
-// so checkWholeFile repeats the check without that key, until it passes or fails without naming a new line.
+// checkWholeFile validates a configuration file and reports up to maxFileErrors errors. The parser stops at the
+// first invalid key, so checkWholeFile repeats the check without that key's line. It stops when the check
+// passes or an error names no new line.
 func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error) {
 	var (
 		errs []error
@@ -93,7 +96,9 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 		rest, inFile := strings.CutPrefix(err.Error(), path+":")
 		number, _, _ := strings.Cut(rest, ":")
 		line, err := strconv.Atoi(number)
-		if slices.Contains(skip, line) { // The error is about the file's structure and is already reported.
+		// Skipping this line did not help, so stop. An error for the line is already in the list; drop the
+		// second one.
+		if slices.Contains(skip, line) {
 			return checked, errors.Join(errs[:len(errs)-1]...)
 		}
 		if !inFile || err != nil || len(errs) == maxFileErrors {
@@ -103,9 +108,9 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 	}
 }
 
-// checkFile reads a configuration file as --config would, and validates it against this host. environ is
-// used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here. Keys on the lines
-// in skip are ignored.
+// checkFile reads a configuration file as --config would, and validates it against this host. The environ
+// argument is used only to expand ${NAME} in the file: LSNODE_ variables do not override settings here. The
+// skip argument lists line numbers whose keys are ignored.
 func (a *app) checkFile(path string, environ []string, skip ...int) (c checkedFile, err error) {
 	checked := &app{ctx: a.ctx, program: a.program, out: a.out, err: a.err,
 		settings: &settings{environ: environ, fileOnly: true, skip: skip}}

@@ -16,7 +16,7 @@ func (a *app) confirmWith(flag, question string) error {
 	answer := ""
 	if a.in != nil {
 		scanner := bufio.NewScanner(a.in)
-		scanner.Scan() // end of input or a read error counts as "no"
+		scanner.Scan() // if nothing can be read, the answer is empty, which counts as "no"
 		answer = strings.TrimSpace(scanner.Text())
 	}
 	if !strings.EqualFold(answer, "yes") {

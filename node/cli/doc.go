@@ -10,15 +10,15 @@
 //	lsnode completion                  print a shell completion script
 //
 // A setting is read from the first of these sources that has it: its flag, the environment (--data-dir is
-// LSNODE_DATA_DIR), the file named by --config (key data-dir), and its default. A list is a repeated flag,
-// a comma-separated environment variable, or a YAML sequence.
+// LSNODE_DATA_DIR), the file named by --config (key data-dir), and its default. A list is a repeated flag, a
+// comma-separated environment variable, or a YAML sequence.
 //
-// Results go to standard output, as text or, with --json, as one JSON value in a stable format. Messages
-// and the log go to standard error. The exit status is 0 for success, 1 for failure and 2 for wrong usage.
-// If a child command (--exec or "lsnode once") causes the failure, lsnode exits with that command's status.
-// SIGINT and SIGTERM stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node
-// reload its configuration, and stops most other commands gracefully.
+// Results go to standard output, as text or, with --json, as JSON in a stable format. Messages and the log go
+// to standard error. The exit status is 0 for success, 1 for failure and 2 for wrong usage. If a child command
+// (--exec or "lsnode once") causes the failure, lsnode exits with that command's status. SIGINT and SIGTERM
+// stop a node gracefully, and a second signal stops it immediately. SIGHUP makes a node reload its
+// configuration, and stops most other commands gracefully.
 //
-// Most commands have a file of their own. The package only translates command lines into calls and formats
-// the results; the work is done in packages node and archive and their subpackages.
+// Most commands have a file of their own. The package mainly translates command lines into calls and formats
+// the results; most of the work is done in packages node and archive and their subpackages.
 package cli

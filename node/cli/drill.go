@@ -105,9 +105,9 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 	return err
 }
 
-// watchers returns clients for the nodes to poll for the outcome of the drill. The local client comes first,
-// unless its node is about to be killed. Clients for the other reachable nodes follow, except for the
-// primary.
+// watchers returns clients for the nodes to poll for the outcome of the drill. The first is the client that the
+// command already uses, unless its node is about to be killed. Clients for the other reachable nodes follow,
+// except for the primary.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)
@@ -125,8 +125,8 @@ func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Statu
 	return all
 }
 
-// awaitFailover polls the given nodes until a new primary, with an epoch above epoch, accepts writes. It
-// returns the history entry of that failover. Before returning, it waits up to firstCommitTimeout for the
+// awaitFailover polls the given nodes until a new primary accepts writes in an epoch later than the given one.
+// It returns the history entry of that failover. Before returning, it waits up to firstCommitTimeout for the
 // entry to record the new primary's first commit.
 func awaitFailover(ctx context.Context, watchers []*api.Client, epoch uint64) (api.Failover, error) {
 	var (

@@ -11,13 +11,14 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// errorText returns the message of a command's error, shortened if a node reported the error or is not running.
+// errorText returns the message to print for a command's error. It removes redundant parts from errors that a
+// node returned and from "connection refused" errors.
 func errorText(err error) string {
 	if _, fromNode := errors.AsType[*api.Error](err); fromNode {
 		return shortenChain(err.Error())
 	}
 	if dial, ok := errors.AsType[*net.OpError](err); ok && errors.Is(dial, syscall.ECONNREFUSED) {
-		// The caller has named the address already.
+		// If the message mentions the address more than once, shorten the dial error to "connection refused".
 		if address := fmt.Sprint(dial.Addr); strings.Count(err.Error(), address) > 1 {
 			return strings.Replace(err.Error(), dial.Error(), "connection refused", 1)
 		}
@@ -25,12 +26,14 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// internalPrefixes are parts of a node's error that classify it for programs or name an internal step.
+// internalPrefixes are the prefixes to remove from a node's error message before showing it to an operator.
+// They classify the error for programs or name an internal step.
 var internalPrefixes = []string{"refused", "invalid", "plan restore"}
 
-// shortenChain removes the prefixes between the operation and the cause that add nothing for an operator.
-// The command, the node and the primary each name the operation, because each also has other callers. The
-// most specific name is kept, and the text from the first other part on is unchanged.
+// shortenChain removes redundant prefixes from an error message of the form "operation: prefix: prefix: cause".
+// The command, the node and the primary may each add the operation's name, and only the most specific name is
+// kept. Prefixes that name internal steps or error classes are dropped. shortenChain stops at the first prefix
+// of any other kind, and leaves the rest of the message unchanged.
 func shortenChain(message string) string {
 	parts := strings.Split(message, ": ")
 	operation, rest := parts[0], parts[1:]

@@ -60,11 +60,11 @@ func (c *eventsCmd) Run(a *app) error {
 	})
 }
 
-// followStream calls stream, and calls it again whenever the connection ends, until the command is
-// interrupted. stream must call its argument, received(), for every event.
+// followStream runs the stream callback, and runs it again whenever the connection ends, until the command is
+// interrupted. For every event, the callback must call the function that it is given.
 //
-// followStream returns an error if the node rejects a request or the output cannot be written. It also
-// returns an error if the first connection fails before any event has arrived, unless that error is io.EOF.
+// followStream returns an error if the node rejects a request or the output cannot be written. It also fails if
+// the first connection ends before any event has arrived, with an error other than io.EOF.
 func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
 	lost, receivedAny := false, false
 	for first := true; ; first = false {

@@ -9,7 +9,7 @@ import (
 // example is a sample command line and its explanation.
 type example struct{ line, why string }
 
-// examples maps each command to the examples shown in its help.
+// examples maps a command's name to the examples shown in its help.
 var examples = map[string][]example{
 	"run": {
 		{"lsnode run --name n1 --data-dir /var/lib/lsnode --db /srv/app.db",

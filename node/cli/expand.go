@@ -14,9 +14,9 @@ var reference = regexp.MustCompile(`\$\$\{|\$\{([^}]*)\}?`)
 
 var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// expand replaces each ${NAME} in text with the value of that environment variable. An unset variable is an
-// error, except that HOSTNAME defaults to the host's name. Other dollar signs are left alone, because values
-// may be shell commands.
+// expand replaces each ${NAME} in text with the value of that environment variable, and each "$${" with a
+// literal "${". A malformed reference is an error. So is an unset variable, except that HOSTNAME defaults to
+// the host's name. Other dollar signs are left alone, because values may be shell commands.
 func expand(text string, environ []string) (string, error) {
 	var failed error
 	out := reference.ReplaceAllStringFunc(text, func(found string) string {

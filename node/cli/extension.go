@@ -18,7 +18,8 @@ type extensionCmd struct {
 	Output string `short:"o" help:"Output file. Default: a file in the user's cache directory." placeholder:"FILE"`
 }
 
-// Run implements "lsnode extension". It prints only the path of the file, for use in scripts.
+// Run implements "lsnode extension". It writes the SQLite extension to a file and prints the file's path: bare
+// for use in scripts, or as JSON with --json.
 func (c *extensionCmd) Run(a *app) error {
 	path, err := c.path()
 	if err != nil {

@@ -23,12 +23,12 @@ type Files struct {
 	ClientCA string // CAs that sign client certificates; if empty, clients need no certificate
 }
 
-// checkInterval is the minimum time between checks for changed files.
+// checkInterval is the minimum time between automatic checks for changed certificate files.
 const checkInterval = time.Second
 
-// Certificate is a server certificate that reloads itself. It checks its files for changes when a client
-// connects, so renewal needs no restart. While the files are invalid or do not match, as in the middle of a
-// renewal, the previous certificate stays in use. It is safe for concurrent use.
+// Certificate is a server certificate that reloads itself, so renewal needs no restart. It checks its files for
+// changes when a client connects, at most once per second. While the files are invalid or do not match, as in
+// the middle of a renewal, the previous certificate stays in use. It is safe for concurrent use.
 type Certificate struct {
 	files   Files
 	local   *x509.Certificate // certificate that clients on this host may present instead of a CA-signed one; may be nil
@@ -38,7 +38,7 @@ type Certificate struct {
 	mu        sync.Mutex
 	pair      *tls.Certificate // guarded by mu, like the fields below
 	pool      *x509.CertPool
-	stamps    [3]stamp // file metadata at the last attempt to read the files
+	stamps    [3]stamp // metadata of the certificate, key and CA files at the last attempt to read them
 	lastCheck time.Time
 }
 
@@ -54,9 +54,11 @@ func (s stamp) same(t stamp) bool {
 		(s.file == nil || os.SameFile(s.file, t.file))
 }
 
-// Open loads the files. On every successful load, including the first, the changed callback receives the
-// digest of the public key before the certificate is served. If local is not nil, clients may present that
-// certificate instead of one signed by a client CA.
+// Open loads a server certificate from its files. On every load of valid files, including the first, the
+// changed callback receives the digest of the public key before the certificate is served. An error from the
+// callback fails the load.
+//
+// The local argument is an optional client certificate that is accepted even though no client CA has signed it.
 func Open(files Files, local *x509.Certificate, changed func(pin string) error,
 	log *slog.Logger) (*Certificate, error) {
 	c := &Certificate{files: files, local: local, changed: changed, log: log}
@@ -109,8 +111,8 @@ func (c *Certificate) config() *tls.Config {
 	return cfg
 }
 
-// verifyClient accepts the local certificate, or a certificate for client authentication that chains to a
-// CA in pool.
+// verifyClient checks a client's certificate chain. It accepts a certificate that equals the local argument, or
+// one that permits client authentication and chains to a CA in pool.
 func verifyClient(chain []*x509.Certificate, pool *x509.CertPool, local *x509.Certificate) error {
 	if len(chain) == 0 {
 		return errors.New("verify client: no certificate was presented")
@@ -157,7 +159,8 @@ func (c *Certificate) stampsLocked() (all [3]stamp) {
 	return all
 }
 
-// readLocked reads all files and, if they are valid, starts using them.
+// readLocked reads the certificate, key and CA files. If they are valid and the c.changed callback succeeds, it
+// starts using them.
 func (c *Certificate) readLocked() error {
 	pair, err := readPair(c.files)
 	if err != nil {
@@ -197,8 +200,8 @@ func readPair(files Files) (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// ReadPool reads CA certificates from a PEM file. It returns nil if path is empty. flag is the command-line
-// flag to mention in errors.
+// ReadPool reads CA certificates from a PEM file. It returns nil if path is empty. The flag argument is the
+// command-line flag to mention in errors.
 func ReadPool(path, flag string) (*x509.CertPool, error) {
 	if path == "" {
 		return nil, nil
