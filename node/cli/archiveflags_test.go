@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/dir"
 )
 
-// Without a URL, commands use the --archive destinations and choose the readable one with the newest state.
+// If a command is given no archive URL as an argument, it uses the --archive destinations. It reads from the
+// readable destination that has the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
 	newer, w := buildArchive(t)
 	older := t.TempDir()

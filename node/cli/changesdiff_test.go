@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// TestCommandsBetweenRestorePoints runs "changes --to" and "rollback" for a time at which the archive has no
-// restore point. The time falls between commits that are archived in one segment.
+// "changes --to" and "rollback" handle a time that the archive cannot restore exactly, because it falls between
+// commits that are stored in one object. "changes" leaves no temporary files when it is stopped early.
+// "rollback" warns, or fails with --exact.
 func TestCommandsBetweenRestorePoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node")
@@ -55,7 +56,8 @@ func TestCommandsBetweenRestorePoints(t *testing.T) {
 	write("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i < 5000) INSERT INTO t SELECT hex(randomblob(50)) FROM c")
 	run(0, "", "sync", "app", "--archived")
 
-	// The output does not fit into the pipe, so the command is still writing when it is stopped.
+	// Stop the command early, once by closing its output pipe and once with SIGINT. The output does not fit
+	// into the pipe, so the command is still writing at that moment.
 	for _, interrupt := range []bool{false, true} {
 		tmp := t.TempDir()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -19,8 +19,8 @@ type outcome struct {
 	config   *node.Config // the configuration passed to runNode; nil if no node was run
 }
 
-// call runs lsnode in process, with environ as its "KEY=value" environment. It starts no real node: runNode
-// is a stub that returns runErr immediately.
+// call runs the lsnode command in process, with environ as its "KEY=value" environment. A command such as "run"
+// starts no real node: a stub records the node's configuration and returns runErr.
 func call(t *testing.T, environ []string, runErr error, args ...string) outcome {
 	t.Helper()
 	return callWithInput(t, "", environ, runErr, args...)

@@ -29,7 +29,7 @@ func TestComplete(t *testing.T) {
 		{"run --data-dir ", ":directory"},
 		{"run --data-dir d --db ", ":file"},
 		{"run --db a --d", "--data-dir --db --db-dir --db-dir-nested"},
-		{"run --data-dir d --data-", ""}, // a flag that was already given is not offered again
+		{"run --data-dir d --data-", ""}, // a flag that cannot be repeated is not offered again
 		{"run --config=", ":file"},
 		{"run --name ", ""}, // A free-form value has no completions.
 		{"events --types role,pri", "role,primary"},

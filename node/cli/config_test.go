@@ -51,7 +51,8 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
-	// If want starts with " is valid", the check must succeed. Otherwise want is part of the expected error.
+	// If a case's want field starts with " is valid", "config check" must succeed. Otherwise the field is a
+	// substring of the expected error.
 	for _, tt := range []struct{ name, file, want string }{
 		{"right", "name: n1\ndata-dir: /d\narchive: s3://${BUCKET}/x\n", " is valid. It sets: archive, data-dir, name.\n"},
 		{"right, to join", "peers: [n2:7400]\nlisten: :7400\n", " is valid. It sets: listen, peers.\n\"lsnode join\" also needs --data-dir, --token-file.\n"},
@@ -67,8 +68,8 @@ func TestConfigCheck(t *testing.T) {
 		{"key of another command", "name: n1\nport: 3000\n", `:2: "lsnode run" ignores "port": to serve an application, use "proxy`},
 		{"home directory", "db: app=~/app.db\n", `:1: db: "~" is not expanded in ~/app.db`},
 		{"token twice", "token: x\ntoken-file: y\n", "--token and --token-file cannot be used together"},
-		// The remaining cases cover checks that a node performs at startup, most of which depend on the host.
-		// "config check" must perform them too.
+		// "config check" must also perform the checks that a node performs at startup. The remaining cases
+		// cover those checks, most of which depend on the host.
 		{"token", "token: x\n", "token"},
 		{"address of another host", "listen: 203.0.113.9:7400\n", "--listen 203.0.113.9:7400"},
 		{"data dir", "data-dir: /proc/version/x\n", "/proc/version is not a directory"},
@@ -196,7 +197,7 @@ func TestReloadBySignal(t *testing.T) {
 	}
 }
 
-// The example in docs/configuration.md passes "config check".
+// The sample configuration file in docs/configuration.md passes "config check".
 func TestPagesConfig(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "configuration.md"))
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// examplesDriver is Python code that exercises the functions defined by the examples in docs/changes.md,
-// while another process writes to the database.
+// examplesDriver is Python code that exercises the cache, job queue and live update examples in
+// docs/changes.md. It writes to the database through a separate sqlite3 process.
 const examplesDriver = `
 import sqlite3, subprocess, sys, time
 from wsgiref.simple_server import make_server
@@ -57,7 +57,7 @@ assert told() == (b"data: orders\n", b"\n")
 print("good")
 `
 
-// The Python examples in docs/changes.md work as described.
+// The Python examples in docs/changes.md for a cache, a job queue and live browser updates work as described.
 func TestPageOfChanges(t *testing.T) {
 	t.Parallel()
 	python, err := exec.LookPath("python3")

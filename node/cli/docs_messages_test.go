@@ -33,7 +33,8 @@ func TestPagesMessages(t *testing.T) {
 	}
 }
 
-// sourceText returns lsnode's Go and C source files, concatenated, without tests.
+// sourceText returns the concatenated Go and C source of the lsnode binary and its libraries. It omits _test.go
+// files.
 func sourceText(t *testing.T) string {
 	t.Helper()
 	var all strings.Builder

@@ -96,7 +96,8 @@ func TestPagesRun(t *testing.T) {
 			t.Errorf("%s.db holds %q, %v", file, got, err)
 		}
 	}
-	// The manual's commands ran "lsnode release" on more.db, so it must be writable.
+	// The manual's commands ran "lsnode release" on more.db. That command turns a read-only replica into an
+	// ordinary database, so a write must succeed.
 	if got, err := sqlite(t, h.mapPaths("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
 		t.Errorf("write to more.db: %s, %v", got, err)
 	}
@@ -108,8 +109,8 @@ func TestPagesRun(t *testing.T) {
 
 var endpoint = regexp.MustCompile(`^(?:(?:GET|POST) )?((?:/livez|/readyz|/primary|/replica|/metrics|/v1/)\S*)$`)
 
-// checkPaths verifies that no HTTP endpoint named in the manual responds with 404. It sends only GET
-// requests, so it changes no state.
+// checkPaths verifies that the node serves the health, metrics and /v1/ endpoints that the manual names: none
+// may respond with 404. It sends only GET requests, so it changes no state.
 func checkPaths(t *testing.T, address string) {
 	t.Helper()
 	status := func(path string) int {

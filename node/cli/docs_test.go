@@ -117,8 +117,8 @@ func (p page) commands() (all []string) {
 	return all
 }
 
-// shellWords splits a command line into words as a shell does, stopping at a comment or an output
-// redirection. It drops the brackets that mark optional parts.
+// shellWords splits a command line into words at spaces outside quotes. It stops at a comment or an output
+// redirection, and drops the square brackets that mark optional arguments in the manual.
 func shellWords(line string) (all []string) {
 	var word strings.Builder
 	quote, begun := rune(0), false
@@ -161,8 +161,9 @@ func parserOf(t *testing.T) *kong.Kong {
 	return parser
 }
 
-// checkCall returns an error if a command line has an unknown command or flag. If complete is true, the
-// line must also have all required arguments and valid values, unless it contains "…" or --help.
+// checkCall returns an error if an lsnode command line has an unknown command or flag. If the complete argument
+// is true, the line must also have all required arguments and valid values. A line that contains "…" or --help
+// is exempt from that second check.
 func checkCall(t *testing.T, call string, complete bool) error {
 	args := rewriteHelp(shellWords(call)[1:])
 	if slices.Equal(args, []string{"--help"}) || slices.Equal(args, []string{"COMMAND", "--help"}) {
@@ -197,7 +198,8 @@ func checkCall(t *testing.T, call string, complete bool) error {
 	return checkFlags(args, known)
 }
 
-// checkFlags returns an error for the first flag in words that is not in known.
+// checkFlags returns an error for the first long flag (--name) among the words whose name is not in the known
+// list.
 func checkFlags(words, known []string) error {
 	for _, w := range words {
 		if w == "--" {
@@ -227,7 +229,8 @@ func allFlags(n *kong.Node) []string {
 	return names
 }
 
-// Every lsnode command line in the manual is valid, and every flag that the manual mentions exists.
+// The lsnode command lines in the manual are valid. If an inline code span starts with a flag, its flags exist
+// in some command.
 func TestPagesCommands(t *testing.T) {
 	calls, flags := 0, allFlags(parserOf(t).Model.Node)
 	for _, p := range pages(t) {
@@ -288,8 +291,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every relative link in the manual points to an existing file and heading. If a Go file name in a code span
-// follows a link, the file must exist in the directory that the link points to.
+// Every relative link in the manual points to an existing file and heading. A Go file name in a code span must
+// also exist. The test looks for that file in the directory of the page's preceding link, if there is one.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {
@@ -339,8 +342,8 @@ func hasHeading(page, anchor string) bool {
 	return false
 }
 
-// hasHeading matches an anchor against the whole heading in lower case, with hyphens for spaces and without
-// other punctuation.
+// hasHeading matches a link's anchor against a whole Markdown heading. The anchor must be in lower case, use
+// hyphens for spaces, and omit punctuation such as colons and periods.
 func TestPagesHeadings(t *testing.T) {
 	const page = "# A page\n\n## HTTP: what it's for, lsnode.so\n"
 	for anchor, want := range map[string]bool{"a-page": true, "http-what-its-for-lsnodeso": true, "http:-what-it's-for,-lsnode.so": false, "page": false} {

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// receiverDriver is Python code that serves the manual's webhook receiver. It checks that a forged
-// signature is rejected and prints the URL. Then it prints one line, with the event type and the row, for
-// each accepted event.
+// receiverDriver is Python code that runs the manual's webhook receiver in an HTTP server. It checks that a
+// forged signature is rejected and prints the server's URL. Then it prints one line for each accepted event,
+// with the event type and the new row.
 const receiverDriver = `
 import sys, urllib.error, urllib.request
 from threading import Thread

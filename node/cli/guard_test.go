@@ -5,7 +5,9 @@ import (
 	"testing"
 )
 
-// A node starts its guard from its own running binary, with its data directory and log level.
+// "lsnode run" configures the node to start a guard, the helper process that makes the databases read-only if
+// the node crashes or hangs. The guard runs the node's own binary, with the node's data directory and log
+// level.
 func TestNodeIsGuarded(t *testing.T) {
 	got := call(t, nil, nil, "run", "--name", "n1", "--data-dir", "d", "--log-level", "warn")
 	if got.config == nil {

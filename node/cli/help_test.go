@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// The overview has exactly one line, of at most 80 columns, for each visible command.
+// "lsnode --help" lists each visible command exactly once, and no line of its output is longer than 80 columns.
 func TestOverviewListsEveryCommand(t *testing.T) {
 	overview := call(t, nil, nil, "--help").out
 	for _, n := range parserOf(t).Model.Children {
@@ -35,7 +35,8 @@ func TestHelpCommand(t *testing.T) {
 	}
 }
 
-// The help of "run" and "join" starts with the essential flags, ends with the examples, and lists every flag.
+// The help of "run" and "join" starts with the essential flags, ends with the examples, and lists every flag
+// that is not hidden.
 func TestNodeHelpStartsWithEssentialFlags(t *testing.T) {
 	for _, name := range []string{"run", "join"} {
 		help := call(t, nil, nil, name, "--help").out

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// sampleHistory returns a history with two entries: the cluster's start, and a failover with a timeline,
-// candidates and quarantined commits.
+// sampleHistory returns a history with two entries: the cluster's start and a failover. The failover has timed
+// steps, candidate nodes, and commits that the old primary lost and saved in quarantine.
 func sampleHistory() api.History {
 	at := func(ms int) time.Time {
 		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
@@ -95,8 +95,8 @@ func TestDrill(t *testing.T) {
 			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.recorded(), tt.code, tt.err)
 		}
 	}
-	// "drill --kill" fails if the primary is the only reachable node. Once it is killed, no node would be left
-	// to report the failover.
+	// "drill --kill" fails if the primary is the only reachable node. After the primary is killed, no node
+	// would be left to report the failover.
 	n.status.Node = "n1"
 	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// Without flags, a command uses the data directory of the installed configuration, or the default one.
+// If no flag selects a node, a command uses the node that is installed on this host. The data directory comes
+// from the installed configuration file, or else is the default one.
 func TestCommandsFindInstalledNode(t *testing.T) {
 	dir, other := t.TempDir(), t.TempDir()
 	if err := api.WriteEndpoint(dir, api.Endpoint{Address: "127.0.0.1:1"}); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Every visible command has --json, except run, join, once, demo, completion and setup. These run a node,
+// Every visible command has --json, except run, join, once, demo, completion and setup. Those six run a node,
 // print a script or a progress report, or pass through another program's output.
 func TestEveryResultHasJSON(t *testing.T) {
 	none := map[string]bool{"run": true, "join": true, "once": true, "demo": true, "completion": true, "setup": true}
@@ -41,7 +41,7 @@ func model(t *testing.T) *kong.Application {
 	return parser.Model
 }
 
-// With --json, each of these commands prints exactly one JSON value, with the expected fields.
+// With --json, each command in this test prints exactly one JSON value, with the expected fields.
 func TestResultsAsJSON(t *testing.T) {
 	n := startNode(t, "lsn1-a", tableStatus())
 	n.wait = func(context.Context, string) error { return nil }
@@ -92,7 +92,8 @@ func TestResultsAsJSON(t *testing.T) {
 	}
 }
 
-// A file that cannot be released is reported in the JSON output and by the exit status.
+// If "lsnode release" cannot make a file writable, it reports the failure in its JSON output and in its exit
+// status.
 func TestReleaseAsJSON(t *testing.T) {
 	missing := filepath.Join(t.TempDir(), "missing")
 	got := call(t, nil, nil, "release", "--json", missing)

@@ -10,13 +10,15 @@ import (
 	"time"
 )
 
-// A repeated record is logged at growing intervals, with the number of suppressed repetitions.
+// A log message that keeps repeating is written at growing intervals, with the number of suppressed
+// repetitions.
 func TestLogThrottlesRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		a := &app{err: &out}
 		log := a.logger().With("part", "archive")
-		for range 600 { // Twenty minutes of simulated time.
+		// Log the same warning 600 times, 2 seconds apart, which takes 20 minutes of simulated time.
+		for range 600 {
 			log.Warn("store refuses", "error", errors.New("denied"), "retry_in", 2*time.Second)
 			time.Sleep(2 * time.Second)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// Each visible command has a man page that lists all its flags. A help line that starts with a period is
-// escaped, so that troff does not read it as a formatting command.
+// Each visible command has a man page that lists its flags, except hidden ones. A help line that starts with a
+// period is escaped, so that troff does not read it as a formatting command.
 func TestManPages(t *testing.T) {
 	dir := t.TempDir()
 	if got := call(t, nil, nil, "man", dir); got.code != 0 {

@@ -35,8 +35,8 @@ func TestParseTime(t *testing.T) {
 	}
 }
 
-// A local --timestamp is interpreted in the zone named by TZ. An unknown zone is an error, rather than Go's
-// silent fallback to UTC.
+// A --timestamp without a UTC offset is interpreted in the time zone named by TZ. An unknown zone is then an
+// error, whereas Go would silently fall back to UTC.
 func TestTimeZones(t *testing.T) {
 	t.Parallel()
 	url, _ := buildArchive(t)

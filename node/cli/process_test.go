@@ -24,8 +24,8 @@ import (
 const asProgram = "LSNODE_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
-	// A node starts its guard and SQL worker without passing on asProgram, so recognize them by their first
-	// argument.
+	// Run as lsnode if asProgram is set. A node starts its child processes "guard" and "sql-worker" with an
+	// empty environment, so recognize those by their first argument.
 	if os.Getenv(asProgram) == "1" || len(os.Args) > 1 && (os.Args[1] == "guard" || os.Args[1] == "sql-worker") {
 		os.Exit(Main(Program{}))
 	}
@@ -176,7 +176,8 @@ func TestOneNode(t *testing.T) {
 		t.Errorf("switchover with nobody to hand over to: %+v", got)
 	}
 
-	// proxy-db names only "app", so the proxy's bookmark must omit the other database.
+	// The proxy adds a bookmark header to its response, which identifies the latest commit. The proxy-db
+	// setting names only "app", so the header must omit the other database.
 	_, rest, _ := strings.Cut(log.String(), `"msg":"proxy","listen":"`)
 	front, _, _ := strings.Cut(rest, `"`)
 	answer, err := http.Get("http://" + front)

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// newQuarantineEntry creates a data directory with one quarantine entry. Row 2 exists only in the
-// quarantined file, and row 3 only in the live database.
+// newQuarantineEntry creates a data directory with one quarantine entry, a saved copy of a database with
+// commits that a failover lost. Row 2 exists only in that copy, and row 3 only in the live database.
 func newQuarantineEntry(t *testing.T) (data string, entry node.Kept) {
 	t.Helper()
 	data = t.TempDir()
@@ -67,8 +67,8 @@ func TestQuarantineCommands(t *testing.T) {
 	}
 }
 
-// If a quarantine entry records the database's state before the quarantined commits, the generated SQL
-// reapplies those commits and preserves later changes.
+// "quarantine show" prints SQL that reapplies the commits lost in a failover and preserves later changes. This
+// requires that the quarantine entry records the database's state before the lost commits.
 func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	data, entry := newQuarantineEntry(t)
 	branch := filepath.Join(data, "branch.db")
@@ -107,15 +107,16 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// The entry's file "branch" records the database's state before the quarantined commits. If it is damaged,
-	// "show" still succeeds, but its SQL only adds rows.
+	// Damage the file "branch", in which the quarantine records the database's state before the lost commits.
+	// "quarantine show" must still succeed, and must say that the SQL it prints only adds rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "only add rows") {
 		t.Errorf("%+v", got)
 	}
 }
 
-// --with compares the entry with another file, and --limit restricts the number of rows shown.
+// "quarantine show --with FILE" compares the quarantined copy of a database with FILE instead of the live
+// database. --limit restricts the number of rows shown.
 func TestQuarantineShowWith(t *testing.T) {
 	data, entry := newQuarantineEntry(t)
 	other := filepath.Join(data, "other.db")
@@ -219,7 +220,7 @@ func TestQuarantineRejectsPathTraversal(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(data, "out.db")); err == nil {
 		t.Error("something was exported")
 	}
-	// An entry whose entry.json points outside its directory is rejected.
+	// "quarantine export" fails if entry.json names a database file outside the quarantine entry's directory.
 	bent := strings.Replace(string(copied), `"file":"app.db"`, `"file":"../../outside/app.db"`, 1)
 	if bent == string(copied) {
 		t.Fatalf("the description is another: %s", copied)

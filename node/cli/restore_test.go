@@ -209,7 +209,8 @@ func TestRestoreShowsProgressOnTerminal(t *testing.T) {
 	if err := errors.Join(cmd.Run(), end.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// Ignore the error: a read from a pseudoterminal always fails once its other side is closed.
+	// Ignore the error: once the other side of a pseudoterminal is closed, reading ends with an error instead
+	// of EOF.
 	shown, _ := io.ReadAll(screen)
 	if !strings.Contains(string(shown), "\r[##############################] 100%") || !strings.Contains(string(shown), "4 of 4 objects") {
 		t.Errorf("the terminal shows %q", shown)
@@ -316,7 +317,8 @@ func TestRestoreBesideARunningNode(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	// The restore succeeds once the node's guard process has exited.
+	// Retry the restore, because the node's guard (a helper process) can keep the database open briefly after
+	// the node exits.
 	await(t, "restore over a stopped node's database", func(context.Context) error {
 		if o := call(t, nil, nil, "restore", url+"/app", "-o", db, "--force"); o.code != 0 {
 			return errors.New(o.err)

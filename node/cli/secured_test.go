@@ -254,8 +254,8 @@ func TestSecretsStaySecret(t *testing.T) {
 			assertNoSecrets("the log", log.String())
 		}
 	}
-	// Start and stop the node once, to bootstrap the cluster before the unreachable store and NATS server are
-	// configured.
+	// Start and stop the node once, to bootstrap the cluster before the test configures an unreachable object
+	// store and NATS server.
 	run()()
 
 	t.Setenv("AWS_ACCESS_KEY_ID", "somebody")

@@ -133,8 +133,8 @@ func settingsRow(f *kong.Flag, only string) string {
 // variable.
 var codeWord = regexp.MustCompile("(^|[ (])'?([^ `'(]*(?:--[a-z]|[*=/_<{]|\\.[a-z]{2,4}\\b|[a-z]:[A-Z])[^ `']*?)'?([,.;:)]*)( |$)")
 
-// asCode wraps each code word of a help text in backticks and escapes "|", so that Markdown does not
-// interpret them.
+// asCode prepares a help text for a Markdown table. It wraps flags, paths, patterns and variables in backticks,
+// and escapes "|".
 func asCode(text string) string {
 	// Replace twice: a match consumes the space after it, so one pass misses a code word that directly follows
 	// another.

@@ -27,15 +27,15 @@ type setupCmd struct {
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing." group:"Service:"`
 	Await    bool     `help:"Wait until the node, the archive and the application are ready, and change nothing." group:"Service:"`
 
-	// The remaining flags are hidden. They are for the script deploy/hosts.sh and for setup's own child
-	// processes.
+	// The fields from here on are hidden flags. The script deploy/hosts.sh and setup's own child processes pass
+	// them.
 	NodeOnly     bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
 	Export       bool   `hidden:"" help:"Print the settings that a new host copies, including secrets."`
 	Inherit      string `hidden:"" help:"On a host that was never set up, start from this output of --export." placeholder:"FILE"`
 	ProbeArchive string `hidden:"" help:"Test access to this archive with the caller's credentials." placeholder:"URL"`
 }
 
-// setupFlags lists the flags that setup does not write to the configuration file.
+// setupFlags lists the flags that setup handles itself instead of copying them to the configuration file.
 var setupFlags = []string{
 	"help", "user", "port", "env", "writable", "check", "await", "node-only", "export", "inherit", "probe-archive", "token",
 	"token-file",
@@ -95,7 +95,8 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 		s.writable = slices.DeleteFunc(c.Writable, func(dir string) bool { return dir == "" })
 	}
 	account, err := systemd.FindUser(s.user)
-	// The user may not exist yet, because hosts.sh runs --check before it installs the OS package.
+	// Accept that the default service user does not exist yet. The OS package creates that user, and
+	// deploy/hosts.sh runs --check before it installs the package.
 	if err != nil && c.Check && s.user == packageUser {
 		account, err = systemd.FutureUser(s.user), nil
 	}
@@ -143,7 +144,7 @@ func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err
 	return all, nil
 }
 
-// expandPorts converts --port values to --proxy values.
+// expandPorts converts --port values to --proxy values. For example, "3000" becomes ":80=127.0.0.1:3000".
 func expandPorts(ports []string) (all []string) {
 	for _, port := range ports {
 		listen, application, ok := strings.Cut(port, "=")
@@ -175,11 +176,15 @@ func settingOf(flag *kong.Flag) systemd.Setting {
 	return s
 }
 
-// loadSecrets sets s.givenToken from --token or --token-file, and adds the variables of the --env file to
-// s.environment. LSNODE_TOKEN in that file is not added; if it is nonempty, it overrides the token flags.
+// loadSecrets reads the cluster token into s.givenToken and adds the variables of the --env file to
+// s.environment.
+//
+// A nonempty LSNODE_TOKEN in the --env file takes precedence over --token and --token-file. That variable is
+// never added to s.environment.
 func (c *setupCmd) loadSecrets(s *service) (err error) {
 	if c.TokenFile != "" && c.Token == s.app.settings.env(envName("token")) {
-		c.Token = "" // --token-file takes precedence over the token that hosts.sh passes in LSNODE_TOKEN.
+		// Let --token-file take precedence over a token from LSNODE_TOKEN, which deploy/hosts.sh sets.
+		c.Token = ""
 	}
 	if s.givenToken, err = resolveToken(c.Token, c.TokenFile); err != nil || c.Env == "" {
 		return err
@@ -190,7 +195,7 @@ func (c *setupCmd) loadSecrets(s *service) (err error) {
 		if err != nil {
 			return fmt.Errorf("read the --env file: %w", err)
 		}
-		defer f.Close() // The file is read-only, so a Close error does not matter.
+		defer f.Close() // The file is only read, so a Close error does not matter.
 		in = f
 	}
 	text, err := io.ReadAll(io.LimitReader(in, maxConfigFile+1))

@@ -89,7 +89,8 @@ func writeStatus(w io.Writer, p palette, st api.Status) error {
 	return nil
 }
 
-// writeToken writes any error with this node's token, and the progress of a token rotation.
+// writeToken writes the problem with this node's cluster token, if there is one, and the progress of a running
+// token rotation.
 func writeToken(b *strings.Builder, p palette, t api.Token) {
 	if t.Error != "" {
 		fmt.Fprintf(b, "%s: %s\n\n", p.paint(red, "this node's token"), printable(t.Error))
@@ -113,8 +114,8 @@ func writeToken(b *strings.Builder, p palette, t api.Token) {
 	b.WriteByte('\n')
 }
 
-// writeVersions writes a warning if the nodes run different versions, and a stronger one if another node is
-// newer than this one.
+// writeVersions writes a warning if the live nodes run different versions of lsnode. It adds a stronger warning
+// if one of them is newer than the node that reported st.
 func writeVersions(b *strings.Builder, p palette, st api.Status) {
 	versions := st.Versions()
 	if len(versions) < 2 {
@@ -221,9 +222,8 @@ func writeArchive(b *strings.Builder, p palette, a api.ArchivePlace, encrypted b
 	}
 }
 
-// writeVote writes whether the archive acts as the third voter of a two-host cluster. It adds a warning if
-// the cluster cannot currently survive the loss of a host. The warning is omitted if the operator has not
-// enabled the archive's vote.
+// writeVote writes whether the archive casts the third vote in a two-host cluster. If the archive's vote is
+// enabled, writeVote also warns when the cluster cannot currently survive the loss of a host.
 func writeVote(b *strings.Builder, p palette, v *api.ArchiveVote) {
 	if v == nil {
 		return

@@ -15,7 +15,8 @@ type syncCmd struct {
 	Timeout  time.Duration `help:"How long to wait." default:"5s"`
 }
 
-// Run implements "lsnode sync". It prints only the bookmark, for use in scripts.
+// Run implements "lsnode sync". Without --json it prints only the bookmark that identifies the last synced
+// commit, for use in scripts.
 func (c *syncCmd) Run(a *app) error {
 	client, err := c.readClient()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// palette is true if output should be colored.
+// palette colors text for a terminal. The value false disables colors.
 type palette bool
 
 // ANSI escape sequences. The actual shades depend on the terminal's theme.
@@ -20,7 +20,8 @@ const (
 	resetColor = "\x1b[0m"
 )
 
-// palette enables colors if w is a terminal, unless NO_COLOR is nonempty or TERM is "dumb".
+// palette returns a palette for output to w. Colors are enabled if w is a terminal, unless NO_COLOR is nonempty
+// or TERM is "dumb".
 func (a *app) palette(w io.Writer) palette {
 	no, _ := lookupEnv(a.settings.environ, "NO_COLOR")
 	kind, _ := lookupEnv(a.settings.environ, "TERM")
@@ -35,13 +36,13 @@ func (p palette) paint(color, text string) string {
 	return color + text + resetColor
 }
 
-// state returns a role or state in the color that colorOf assigns to it.
+// state colors the name of a role or state, such as "primary" or "failing", as chosen by colorOf.
 func (p palette) state(word string) string { return p.paint(colorOf(word), word) }
 
 // colorOf returns the color of a role, state or result: green for healthy, yellow for transitional or
-// uncertain, and red for a problem. It returns "" for any other word.
+// uncertain, and red for a problem. It returns "" for a word that has no color assigned.
 func colorOf(word string) string {
-	// strip the percentage, as in "seeding 49%"
+	// Strip a trailing percentage, so that "seeding 49%" gets the color of "seeding".
 	if state, _, ok := strings.Cut(word, " "); ok && strings.HasSuffix(word, "%") {
 		word = state
 	}
@@ -98,8 +99,8 @@ func (t *table) print(w io.Writer) error {
 	return nil
 }
 
-// writeRow writes one row. Escape sequences do not count toward a column's width, and the last cell is not
-// padded.
+// writeRow writes one row, with each cell padded to the width of its column. Color codes do not count toward
+// the width, and the last cell is not padded.
 func (t *table) writeRow(b *strings.Builder, cells []string, widths []int, color func(column int) string) {
 	blanks := len(t.indent)
 	for i, c := range cells {

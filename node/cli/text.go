@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// messagef prints a message to standard error. It replaces control characters, so that names, paths and
-// remote errors cannot inject terminal escape sequences.
+// messagef prints a message to standard error. It replaces control characters other than newlines, so that
+// names, paths and remote errors cannot inject terminal escape sequences.
 func (a *app) messagef(format string, values ...any) {
 	fmt.Fprint(a.err, printableLines(fmt.Sprintf(format, values...)))
 }
@@ -37,14 +37,14 @@ func printable(s string) string {
 	}, s)
 }
 
-// localOnly lists the commands that never send file names to a node. They can therefore accept file names
-// that are not valid UTF-8.
+// localOnly lists commands that may take file names that are not valid UTF-8. These commands never send a file
+// name to a node, whose API requires UTF-8.
 var localOnly = []string{"restore", "release", "archive", "quarantine", "config", "token", "completion", "complete",
 	"demo", "demo-app", "guard", "sql-worker"}
 
-// checkUTF8 rejects arguments and LSNODE_ variables that are not valid UTF-8. The API and the files in the
-// data directory use UTF-8, so invalid bytes would silently change a name. Arguments of localOnly commands
-// are exempt.
+// checkUTF8 rejects arguments and LSNODE_ environment variables that are not valid UTF-8. The API and the files
+// in the data directory store text as UTF-8, so they would silently alter a file name that has invalid bytes.
+// Arguments are not checked for the commands in localOnly, which send no file names to a node.
 func checkUTF8(args, environ []string) error {
 	for i, arg := range args {
 		if utf8.ValidString(arg) || slices.Contains(localOnly, args[0]) {

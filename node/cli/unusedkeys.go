@@ -11,11 +11,13 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// clientKeys are the settings that only client commands use, to connect to a node or to decrypt an archive. A
-// node ignores them without a warning, because the node and the commands may share one configuration file.
+// clientKeys lists configuration keys that only client commands use, to connect to a node or to decrypt an
+// archive. A node ignores these keys without a warning, because the node and the client commands may share one
+// configuration file.
 var clientKeys = []string{"http-token-file", "http-ca", "http-client-cert", "http-client-key", "identity"}
 
-// nodeEquivalents maps flags of other commands to advice for a node's configuration file that has them.
+// nodeEquivalents holds advice about configuration keys that "lsnode run" ignores because they belong to other
+// commands. The advice is part of the message that reports such a key.
 var nodeEquivalents = map[string]string{
 	"peers": `only "lsnode join" uses it, which is harmless in a file that all hosts share`,
 	"port":  `to serve an application, use "proxy: 0.0.0.0:80=127.0.0.1:3000"; lsnode's own ports are "listen" and "http"`,
@@ -23,8 +25,9 @@ var nodeEquivalents = map[string]string{
 	"env":   "put the variables in /etc/lsnode/environment",
 }
 
-// unusedKeys returns a message for each key of the configuration file that none of the named commands uses.
-// The parser accepts the flags of all commands as keys, so such a key is otherwise silently ignored.
+// unusedKeys returns a message for each key of the configuration file that none of the given commands uses. The
+// parser accepts the flags of all commands as keys, so it would silently ignore such a key. The client settings
+// in clientKeys are not reported.
 func (s *settings) unusedKeys(model *kong.Application, commands ...string) (messages []string) {
 	used := slices.Clone(clientKeys)
 	for _, n := range model.Children {
@@ -47,13 +50,15 @@ func (s *settings) unusedKeys(model *kong.Application, commands ...string) (mess
 	return messages
 }
 
-// dependentKeys returns a message for each key, such as proxy-sync, that adjusts a feature which the
-// configuration file does not enable. A flag or variable may still enable it.
+// dependentKeys returns a warning for each configuration key that is set without the key that enables its
+// feature, such as proxy-sync without proxy. It checks the features archive, changes, exec, nats and proxy. It
+// reads only the configuration file, so a flag or environment variable may still enable the feature.
 func (s *settings) dependentKeys() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		feature, _, _ := strings.Cut(key, "-")
 		_, enabled := s.file[feature]
-		// Skip exec-supervise: the OS package's default file sets it even without exec.
+		// Do not warn about exec-supervise without exec. The configuration file that the OS package installs
+		// has exactly that combination.
 		if !enabled && key != "exec-supervise" && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
 			messages = append(messages, fmt.Sprintf("%s:%d: %q has no effect unless %q is set", s.path, s.file[key].line, key, feature))
 		}

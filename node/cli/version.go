@@ -28,8 +28,8 @@ func (versionFlag) BeforeReset(a *app) error {
 	return errShown
 }
 
-// version returns the version set by the linker. Without one it uses the module version or VCS revision
-// from the build information, and finally "devel".
+// version returns the release version that the linker set. If there is none, it falls back to the module
+// version, then to "devel-" plus the VCS revision, then to "devel".
 func (a *app) version() string {
 	if a.program.Release != "" {
 		return a.program.Release

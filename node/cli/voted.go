@@ -7,12 +7,12 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/voterlog"
 )
 
-// voted opens an archive for restoring, and adds the commits that are not archived yet but are in the
-// archive voter's log. The archive voter is the archive acting as third voter of a two-host cluster.
+// voted opens an archive for a restore so that the most recent commits are included. An archive that casts the
+// third vote in a two-host cluster stores such commits in a separate log until they are archived.
 type voted = voterlog.Restorer
 
-// withoutVote returns the archive store that st wraps, if st is a [voterlog.Overlay]. Any other store is
-// returned unchanged.
+// withoutVote returns the plain archive store behind st. It removes the [voterlog.Overlay], if any, which adds
+// the commits that the archive holds only in its role as a voter.
 func withoutVote(st store.Store) store.Store {
 	if e, ok := st.(*voterlog.Overlay); ok {
 		return e.Store

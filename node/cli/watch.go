@@ -46,8 +46,9 @@ func (i *interval) Decode(ctx *kong.DecodeContext) error {
 	return nil
 }
 
-// watch calls get at the given interval and shows each status on v, until the command is interrupted. It
-// returns an error if the first call fails or v cannot write. Later failures of get are shown and retried.
+// watch polls the node's status with the get callback and shows each result on v, until the command is
+// interrupted. It returns an error if the first poll fails or v cannot write. If a later poll fails, watch
+// shows the error and keeps polling.
 func (a *app) watch(every time.Duration, v view, get func() (api.Status, error)) (err error) {
 	defer func() { err = errors.Join(err, v.finish()) }()
 	for reached := false; ; {
@@ -79,7 +80,8 @@ type view interface {
 	finish() error
 }
 
-// newView returns a screenView for text output to a terminal, and an appendView otherwise.
+// newView returns the display for "status --watch". Text output to a terminal is redrawn in place (screenView).
+// Any other output gets each changed status appended (appendView).
 func (c *statusCmd) newView(a *app) view {
 	if f, ok := a.out.(*os.File); ok && isTerminal(f) && !c.JSON {
 		return &screenView{
@@ -90,12 +92,16 @@ func (c *statusCmd) newView(a *app) view {
 	return &appendView{w: a.out, err: a.err, json: c.JSON}
 }
 
-// appendView prints each status that differs from the previous one.
+// appendView displays "status --watch" by printing the status again whenever it changes. A change in only the
+// replication lag time or the age of the archive's backlog does not count.
 type appendView struct {
-	w, err         io.Writer
-	json           bool
-	last           []byte // JSON of the last status printed, with replication lag and backlog age zeroed.
-	outageReported bool   // True if the node is unreachable and that has already been printed.
+	w, err io.Writer
+	json   bool
+	// last is the JSON of the last status printed, for detecting changes. The durations that change merely
+	// because time passes are zeroed in it.
+	last []byte
+	// outageReported is true if the node is unreachable and a message about this outage has been printed.
+	outageReported bool
 }
 
 func (v *appendView) show(st api.Status) error {
@@ -135,8 +141,8 @@ func (v *appendView) showUnreachable(cause error) error {
 
 func (v *appendView) finish() error { return nil }
 
-// withoutClocks returns a copy of st without replication lag and backlog age, which change merely because
-// time passes.
+// withoutClocks returns a copy of st with the replication lag time and the age of the archive's backlog zeroed.
+// These durations change merely because time passes.
 func withoutClocks(st api.Status) api.Status {
 	st.Databases = slices.Clone(st.Databases)
 	for i := range st.Databases {
