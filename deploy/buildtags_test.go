@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Every documented build enables the SQLite features of the README's install command.
+// The static build script, the installation guide and the CI script use the same SQLite build tags as the
+// README's install command.
 func TestBuildsHaveTheSameSQLiteFeatures(t *testing.T) {
 	read := func(path string) string {
 		text, err := os.ReadFile(path)

@@ -145,8 +145,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// Each YAML document in kubernetes.yaml is valid for its Kubernetes kind, and lsnode has every flag that
-// the file uses.
+// Each YAML document in kubernetes.yaml is valid for its Kubernetes kind, and lsnode has every flag that the
+// file passes to it.
 func TestKubernetes(t *testing.T) {
 	kinds := check(t, "", "kubernetes", "kubernetes.yaml")
 	if want := "v1 Service\npolicy/v1 PodDisruptionBudget\napps/v1 StatefulSet\n"; kinds != want {

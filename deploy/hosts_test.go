@@ -78,7 +78,7 @@ func (h *hosts) writeFile(name, text string, mode os.FileMode) {
 	}
 }
 
-// run runs hosts.sh and returns its output. The argument lost simulates a broken SSH connection. "-N" fails
+// run runs hosts.sh and returns its output. The first argument simulates a broken SSH connection. "-N" fails
 // the Nth SSH call before its command runs, "+N" fails it after the command has run, and "" fails no call.
 func (h *hosts) run(lost string, argv ...string) (output string, err error) {
 	h.t.Helper()
@@ -124,8 +124,8 @@ func (h *hosts) stops(host string) int {
 	return strings.Count(read(h.t, filepath.Join(h.dir, host, "etc/systemctl.log")), "stop lsnode")
 }
 
-// One command sets up three hosts with a shared token, a valid configuration, and a sandbox that lets
-// lsnode write the given paths. Running it again changes only what differs.
+// One run of hosts.sh sets up three hosts with a shared token, a valid configuration, and a systemd sandbox
+// that lets lsnode write the given paths. Running it again changes only the settings that differ.
 func TestHosts(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun(h.argv...)
@@ -175,7 +175,8 @@ func TestHosts(t *testing.T) {
 }
 
 // hosts.sh accepts SSH aliases, private addresses, flags with separate values and a .env file from Windows. A
-// later run keeps the hosts' addresses, and a newly added host gets the settings of an existing member.
+// later run keeps the hosts' addresses. A newly added host gets the settings of an existing member, but not its
+// priority.
 func TestHostsInput(t *testing.T) {
 	h := newHosts(t)
 	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
@@ -208,8 +209,8 @@ func TestHostsInput(t *testing.T) {
 	}
 }
 
-// Invalid input is rejected with its cause before anything is installed, even if only the last host is
-// affected.
+// hosts.sh rejects invalid input and reports the cause before it installs anything, even if the problem affects
+// only the last host.
 func TestHostsChecksFirst(t *testing.T) {
 	h := newHosts(t)
 	h.writeFile("bad.env", "A=1\nhunter2\n", 0o600)
@@ -249,7 +250,8 @@ func TestHostsChecksFirst(t *testing.T) {
 	}
 }
 
-// Purging the package removes the files that setup created, and keeps the administrator's own drop-ins.
+// Purging the Debian package removes the files that "lsnode setup" created, and keeps the administrator's own
+// systemd drop-in files.
 func TestPurge(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun("--user", "root", "--db", "/opt/app/app.db", names[0])
@@ -259,7 +261,9 @@ func TestPurge(t *testing.T) {
 	for _, tt := range []struct {
 		action string
 		left   int
-	}{{"upgrade", 6}, {"remove", 6}, {"0", 6}, {"purge", 2}} { // dpkg itself removes lsnode.yml
+		// Two files remain after the purge script: the administrator's override.conf, and lsnode.yml, which dpkg
+		// itself would remove.
+	}{{"upgrade", 6}, {"remove", 6}, {"0", 6}, {"purge", 2}} {
 		runTool(t, ".", read(t, "package/postremove.sh"), "env", "HOSTS="+h.dir, "testdata/ssh", names[0], "sh -s "+tt.action)
 		config, _ := filepath.Glob(filepath.Join(h.dir, etc, "lsnode/*"))
 		dropIns, _ := filepath.Glob(filepath.Join(h.dir, etc, "systemd/system/lsnode.service.d/*"))
@@ -289,8 +293,9 @@ func (h *hosts) verifyUnit(files map[string]string) {
 	}
 }
 
-// If an SSH call fails, before or after it takes effect, repeating the command gives the same result as an
-// uninterrupted run. The test tries three random failures, or all of them with LSNODE_LONG=1.
+// If one of its SSH calls fails, running hosts.sh again gives the same result as an uninterrupted run. The call
+// may fail before or after it takes effect. The test tries three random failures, or all of them with
+// LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun(h.argv...)
@@ -311,7 +316,7 @@ func TestHostsInterrupted(t *testing.T) {
 		for _, host := range names {
 			runTool(t, h.dir, "", "unshare", "--user", "--map-root-user", "rm", "-r", host)
 		}
-		// hosts.sh may retry the failed SSH call itself; otherwise run it again
+		// hosts.sh tolerates the failure of some SSH calls. If it exits with an error, run it again.
 		if _, err := h.run(call, h.argv...); err != nil {
 			h.mustRun(h.argv...)
 		}

@@ -123,7 +123,8 @@ func scrape(t *testing.T, address string) string {
 	return string(body)
 }
 
-// startNodes starts a primary and a follower with an archive, and returns their HTTP addresses.
+// startNodes starts a primary and a follower that archive to two directories, and returns the nodes' HTTP
+// addresses.
 func startNodes(t *testing.T) (addresses []string) {
 	t.Helper()
 	binary, err := lsnode()

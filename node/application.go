@@ -31,8 +31,10 @@ func (n *Node) recordHandover() {
 // supervises (--exec).
 type execOnceHost struct{ onceHost }
 
-// Term is like [onceHost.Term], but ok is also false if this node has become primary and is still going to
-// restart the application. That restart would interrupt the "lsnode once" command.
+// Term returns the epoch of this node's term as primary, and a channel that is closed when the term ends. The
+// ok result is false unless this node is primary with writable databases. It is also false while the supervised
+// application awaits the restart that follows a promotion, because that restart would interrupt the "lsnode
+// once" command.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

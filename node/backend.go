@@ -141,8 +141,8 @@ func (n *Node) Switchover(ctx context.Context, to string) error {
 	if err := n.cluster.Switchover(ctx, to); err != nil {
 		return toAPIError(err)
 	}
-	// The cluster state already names the new primary. Wait until this node recognizes it too, so that a status
-	// request right after the switchover shows it.
+	// The cluster state already names the new primary. Wait briefly until this node also recognizes that
+	// primary, so that a status request right after the switchover reports it.
 	ctx, cancel := context.WithTimeout(ctx, followTimeout)
 	defer cancel()
 	for {
@@ -169,8 +169,8 @@ func (n *Node) Remove(ctx context.Context, node string) error {
 	return toAPIError(n.cluster.Remove(ctx, node))
 }
 
-// toAPIError wraps an error of package cluster in the corresponding error of package api. It returns other
-// errors unchanged.
+// toAPIError adds the matching error of package api to well-known errors of package cluster, so that errors.Is
+// finds both. It returns other errors unchanged.
 func toAPIError(err error) error {
 	for from, to := range map[error]error{
 		cluster.ErrNoPrimary: api.ErrNoPrimary, cluster.ErrUnknownNode: api.ErrUnknownNode,
@@ -185,7 +185,8 @@ func toAPIError(err error) error {
 	return err
 }
 
-// classifiedError also matches class, an error of package api, without adding that error's text to the message.
+// classifiedError wraps an error together with a sentinel error of package api that classifies it. errors.Is
+// matches both, but the message is only that of the original error.
 type classifiedError struct{ err, class error }
 
 func (e classifiedError) Error() string   { return e.err.Error() }

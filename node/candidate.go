@@ -23,9 +23,12 @@ import (
 // advanceConcurrency is the maximum number of databases that Advance processes concurrently.
 const advanceConcurrency = 4
 
-// Positions implements [cluster.Data]. It first makes the node reject all further data from lower epochs, and
-// flushes the log to disk. It then returns each database's last durable position that belongs to the
-// cluster's timeline (the line argument). Databases without such a position are omitted.
+// Positions implements [cluster.Data]. It reports to a candidate for primary how far this node has each
+// database on disk. It first makes the node reject all further data from lower epochs, and flushes the
+// transaction log.
+//
+// The line argument is the cluster's history of epochs. Commits outside that history were lost in a failover
+// and do not count. A database with no other commits is omitted.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -102,13 +105,13 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 		// wrote while lsnode was down is therefore valid: it is appended to the log, and the file stays
 		// writable. A missing file is not an error here.
 		//
-		// The condition excludes the first term after "lsnode recover", because this node may have been a
-		// follower until then.
+		// The first term after "lsnode recover" does not take this shortcut, because this node may have been a
+		// follower until the recovery.
 		return d.OpenIfExists(ctx)
 	}
-	// An application's open write transaction can keep this node from preparing the file, and so from becoming
-	// primary. This node may give up only if another node can become primary instead. SettleCandidate
-	// therefore calls noOtherReplica, which reports true if no other node is known to have the database.
+	// If the log is already at the target position, the file may hold newer data that was never logged. When
+	// that data cannot be verified, SettleCandidate may still keep it as a last resort, if no other reachable
+	// node has a replica. The noOtherReplica callback checks for that case.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
@@ -140,9 +143,9 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 // errBeyondRepair is the error of fetchTarget when it has no node to fetch or repair a database from.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
-// fetchTarget fetches the transactions that a database lacks. It tries the nodes in target.From in order
-// until one succeeds. If repair is set, it first repairs the file from that node, or from the local log if
-// that node is this one.
+// fetchTarget fetches the transactions that a database lacks. It tries the sources in target.From in order
+// until one succeeds. If repair is set, it first repairs the database file with data from the source. If the
+// source is this node, the repair uses the local transaction log.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair bool) error {
 	err := errBeyondRepair
@@ -152,7 +155,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// A RemoteError means that the source is alive but refused the request.
+			// A RemoteError means that the source node is alive but refused the request. Unless that node was
+			// merely busy, return a SourceError, so that it can become the candidate for primary instead.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -191,8 +195,9 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With at most two voting hosts, this node may be about to become the only voter. An only voter must
-		// have its database files flushed to disk, and MayBeSole flushes them.
+		// With at most two voting hosts, a membership change may leave this node as the sole voter. After a
+		// restart, a sole voter trusts its database files over its log, so the files must be on disk. MayBeSole
+		// flushes them.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)

@@ -16,7 +16,7 @@ type Database = config.Database
 // ArchivePolicy specifies how often data is archived and how long it is retained.
 type ArchivePolicy = policy.Policy
 
-// Hooks are shell commands that are run when this node's role changes.
+// Hooks are shell commands that run when this node is promoted or demoted, or when it learns of a new primary.
 type Hooks = config.Hooks
 
 // LivingError means that the cluster that owns an archive is still running, so a new cluster must not be

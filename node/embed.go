@@ -21,18 +21,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// guardArgument is the first command-line argument when a program re-executes itself as the guard.
+// guardArgument is the first command-line argument when a program re-executes itself as the node's watchdog
+// process (the guard).
 const guardArgument = "lsnode-guard"
 
-// workerArgument is the first command-line argument when a program re-executes itself as the SQL worker.
+// workerArgument is the first command-line argument when a program re-executes itself as the worker process
+// that runs clients' SQL.
 const workerArgument = "lsnode-sql"
 
 // ErrStopped means that the node has stopped.
 var ErrStopped = errors.New("the node has stopped")
 
-// Guard is the entry point of the two helper processes that a node started by [Start] launches: the guard and
-// the SQL worker. In a helper process, Guard runs the helper and never returns. In any other process it
-// returns immediately.
+// Guard is the entry point of the two helper processes of a node started by [Start]. One is the guard, a
+// watchdog that makes the databases read-only if the node dies or hangs. The other runs clients' SQL. In a
+// helper process, Guard runs the helper and never returns. In any other process it returns immediately.
 //
 // Every program that calls Start must call Guard at the beginning of main, because any code that runs before
 // Guard also runs in the helper processes.
@@ -46,8 +48,9 @@ func Guard() {
 	if len(os.Args) != 3 || os.Args[1] != guardArgument {
 		return
 	}
-	// The guard exits once its node has exited and its own work is done. It must survive signals that are sent
-	// to all processes of a service or terminal.
+	// This process is the node's watchdog. It must outlive the node in order to make the databases read-only,
+	// and exits on its own afterwards. It therefore ignores the signals that are sent to all processes of a
+	// service or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
 	out := logwriter.New(os.Stderr, nil)
 	log := slog.New(slog.NewTextHandler(out, nil)).With(slog.Int("guard_pid", os.Getpid()))
@@ -63,7 +66,8 @@ func Guard() {
 // Change describes a node's role, epoch and primary after one of them has changed.
 type Change struct {
 	// Role is [api.RolePrimary] only once the node has opened its databases for writes. Connections opened from
-	// then on can write. Connections opened earlier stay read-only, because SQLite caches that state.
+	// then on can write. A connection that used a database while it was read-only stays read-only, because
+	// SQLite caches that state.
 	Role    api.Role
 	Epoch   uint64 // highest epoch known to the node
 	Primary string // name of the primary; empty if unknown
@@ -71,13 +75,13 @@ type Change struct {
 
 // Running is a node embedded in an application's process. It is safe for concurrent use.
 //
-// The application must open its databases through github.com/mattn/go-sqlite3, the SQLite library that the
-// node uses. With two copies of SQLite in one process, closing a file in one releases the other's locks.
-// For the same reason the application must not open a database file, its -wal or its -shm by any other
-// means, not even to copy it.
+// The application must open its databases through github.com/mattn/go-sqlite3, the SQLite library that the node
+// uses. With two copies of SQLite in one process, closing a file in one releases the other's locks. For the
+// same reason the application must not open a database file, its -wal or its -shm by any other means, not even
+// to copy it.
 //
-// If a write transaction stays open for long after the node's lease expires, the guard kills the process to
-// ensure that it writes no more.
+// If a write transaction stays open long after the node's lease has expired, the node's watchdog process (the
+// guard) kills the application to stop it from writing.
 type Running struct {
 	stop    context.CancelFunc
 	done    chan struct{} // closed when the node has stopped
@@ -87,12 +91,14 @@ type Running struct {
 	node atomic.Pointer[Node] // the node that is serving; nil if none
 }
 
-// Start runs a node in this process, like [Run], and returns once the node is serving. The node may become
-// a follower or the primary later; see [Running.Changes]. By default, the guard is a second process of this
-// program; see [Guard].
+// Start runs a node in this process, like [Run], and returns once the node is serving. The node may become a
+// follower or the primary later; see [Running.Changes].
 //
-// ctx applies only to startup. The node runs until [Running.Stop] is called or until it stops on its own,
-// as described for Run.
+// The node needs a watchdog process that makes the databases read-only if this process dies or hangs. By
+// default, Start re-executes this program for that purpose, so main must call [Guard] first.
+//
+// ctx applies only to startup. The node runs until [Running.Stop] is called or until it stops on its own, as
+// described for Run.
 func Start(ctx context.Context, cfg Config) (*Running, error) {
 	cfg.Embedded = true
 	if cfg.Guard == nil {

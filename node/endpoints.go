@@ -98,8 +98,8 @@ func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
 	return nil
 }
 
-// publish applies change to h.published. If that changes the endpoint and its address is known, publish also
-// writes it to the data directory, where local clients look up the API.
+// publish runs the change callback on the description of the API endpoint. If the description has changed and
+// includes an address, publish writes it to the data directory, where local clients look up the API.
 func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -151,8 +151,8 @@ func (h *httpEndpoints) listenAnyPort() (err error) {
 	return err
 }
 
-// address returns the configured HTTP address, with port 0 replaced by the port that listenAnyPort
-// obtained.
+// address returns the configured HTTP address. If its port is 0, address substitutes the port of the listener
+// that was opened early, but only until serving starts.
 func (h *httpEndpoints) address() string {
 	if h.anyPort == nil {
 		return h.Config.HTTP

@@ -12,11 +12,11 @@ import (
 )
 
 // Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum and
-// returns a bookmark. The begun argument is a timestamp from before the caller's commit.
+// returns a bookmark. The last argument is a timestamp taken before the caller's commit.
 //
-// Confirm fails if the database became read-only after begun, because a failover may have lost the commit.
-// There is one exception: Confirm succeeds if this node handed over the primary role with every commit on a
-// quorum, and has not become primary again.
+// Confirm fails if the database has been read-only since that time, because a failover may have lost the
+// commit. The exception is a switchover that left every commit on a quorum. Confirm then succeeds, unless this
+// node has become primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

@@ -14,7 +14,8 @@ import (
 )
 
 // forwardProtocol is the node-to-node protocol by which a node passes an operator's HTTP request on to the
-// primary. An RPC would not do, because it lasts a minute at most and a rollback can take an hour.
+// primary. The cluster's RPCs are unsuitable, because they time out after a minute and a rollback can take an
+// hour.
 const forwardProtocol = "lsnode-forward/1"
 
 // dialPrimary implements [api.Config.DialPrimary].

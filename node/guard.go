@@ -13,15 +13,16 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// errGuardFenced ends this node's term as primary after the guard process considered the node dead or hung
-// and closed its databases to writers.
+// errGuardFenced ends this node's term as primary. It means that the node's watchdog process (the guard)
+// considered the node dead or hung, and made its databases read-only.
 var errGuardFenced = errors.New("the guard fenced the databases because this node did not renew its lease in time")
 
-// guardPollInterval is how often a primary checks whether its guard has fenced the databases.
+// guardPollInterval is how often a primary checks whether its watchdog process (the guard) has made the
+// databases read-only.
 const guardPollInterval = 200 * time.Millisecond
 
-// openGuard sets up the state that this node shares with its guard. If that fails, the node runs without a
-// guard.
+// openGuard sets up the state that this node shares with its watchdog process (the guard). If that fails, the
+// node runs without a guard.
 func (n *Node) openGuard() {
 	if len(n.cfg.Guard) == 0 {
 		return
@@ -45,8 +46,9 @@ func (n *Node) openGuard() {
 	}
 }
 
-// startGuard runs the guard process until the returned function is called. Call that function only after the
-// databases are fenced (made read-only).
+// startGuard runs the guard, a watchdog process that makes the databases read-only if this node dies or hangs.
+// The returned function stops the guard. Call it only after the node has made the databases read-only itself,
+// because they need the guard until then.
 func (n *Node) startGuard() (end func()) {
 	if n.shared.Guard == nil {
 		return func() {}
@@ -68,8 +70,9 @@ func background(loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// updateGuardVoters keeps the guard's list of voters up to date, so that the guard can notify the voters
-// when it has closed the databases to writers.
+// updateGuardVoters keeps the list of voters up to date for this node's watchdog process (the guard). If the
+// node dies or hangs, the guard blocks writes and notifies those voters, so that they need not wait for the
+// lease to expire.
 func (n *Node) updateGuardVoters(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()
@@ -84,8 +87,8 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 	}
 }
 
-// watchGuard blocks until the guard has closed the databases to writers in the given epoch, and then
-// returns errGuardFenced. It returns nil if ctx is done first.
+// watchGuard blocks until this node's watchdog process (the guard) has made the databases read-only in the
+// given epoch, and then returns errGuardFenced. It returns nil if ctx is done first.
 func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
 		if !backoff.SleepAligned(ctx, guardPollInterval) {
@@ -98,7 +101,7 @@ func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	return errGuardFenced
 }
 
-// guardStatus returns the guard's status.
+// guardStatus returns the status of this node's watchdog process (the guard).
 func (n *Node) guardStatus() api.Guard {
 	s := n.shared.Guard.Status()
 	g := api.Guard{PID: s.PID, Restarts: s.Restarts, Late: s.Late.Count,

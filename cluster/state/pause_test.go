@@ -74,8 +74,8 @@ func TestUnregistered(t *testing.T) {
 	}
 }
 
-// A database's file name can be recorded later, even while the database is unregistered. Doing so does not
-// register it.
+// A database's file name can be recorded in the cluster state even while the database is unregistered.
+// Recording the name does not register the database.
 func TestFiles(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "app", File: "app.sqlite3"}})
 	s = mustApply(t, s, Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})

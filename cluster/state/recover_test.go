@@ -26,7 +26,7 @@ func TestRecover(t *testing.T) {
 	if len(s.Nodes) != 2 || len(s.Dropped) != 1 {
 		t.Errorf("the state before has changed: %+v", s)
 	}
-	// A node that rejoins is removed from Dropped.
+	// A node that recovery dropped from the cluster is removed from State.Dropped when it rejoins.
 	if err := next.putNode(Node{ID: "b", Name: "n2", Address: "b:1"}); err != nil || len(next.Dropped) != 1 {
 		t.Errorf("%v, %+v", err, next.Dropped)
 	}

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// A database is missing from the promotion of epoch 2 and is resumed later in that term. A replica whose
-// log ends in epoch 1 has diverged only if it is past the position from which epoch 2 continued, or has
-// another checksum there.
+// Positions from earlier epochs stay valid when a primary records a database's start position late. Here the
+// promotion for epoch 2 records no start position, and a ResumeDatabase command supplies it afterwards. A
+// position in epoch 1 has diverged only if it is past that start position, or has another checksum there.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {
 		return Command{ResumeDatabase: &ResumeDatabase{Name: "app", Epoch: epoch, From: from}}

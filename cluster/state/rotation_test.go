@@ -25,7 +25,7 @@ func confirm(to string, phase RotationPhase, names ...string) (all []Command) {
 	return all
 }
 
-// describeRotation returns a one-line summary of the rotation's progress.
+// describeRotation returns a one-line summary of the progress of the cluster token's rotation.
 func describeRotation(s *State) string {
 	if s.Tokens == nil {
 		return "never"
@@ -133,8 +133,9 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// Recovery cancels a rotation in the accept phase and continues one in a later phase. Tokens.Serial rises
-// by at least 1000.
+// Recovery from a lost quorum cancels a rotation of the cluster token in its first phase, and continues one in
+// a later phase. The rotation's step counter (Tokens.Serial) jumps far ahead, so that dropped nodes do not
+// ignore the recovered state as outdated.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
@@ -156,9 +157,10 @@ func TestRotationRecovered(t *testing.T) {
 	}
 }
 
-// When rotation commands are applied in random order, Tokens.Serial increases by exactly one whenever a
-// rotation starts, changes phase or ends. No single command completes a phase that several members still have
-// to confirm. Earlier State values are not modified.
+// Commands that rotate the cluster token are safe to apply in random order. The test checks three invariants:
+//   - Tokens.Serial increases by exactly one whenever a rotation starts, changes phase or ends.
+//   - A command about one member cannot complete a phase that several members still have to confirm.
+//   - Earlier State values are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -171,7 +173,8 @@ func TestRotationInAnyOrder(t *testing.T) {
 		s := cluster(t)
 		for range 80 {
 			to, phase := pick(tokens), phases[rng.IntN(3)]
-			// Often pick the current token and phase, or few rotations would finish.
+			// Half of the time, confirm the current phase of the rotation in progress. With purely random
+			// values, few rotations would finish.
 			if r := s.Rotation(); r != nil && rng.IntN(2) == 0 {
 				to, phase = r.To, r.Phase
 			}

@@ -12,8 +12,8 @@ func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Comman
 	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
 }
 
-// The cluster state records how far each sink has read a change log. These positions survive a failover,
-// cannot be overwritten by the old primary, and are deleted with their database. A Raft snapshot that
+// The cluster state records how far each sink (a consumer of row changes) has read. These positions survive a
+// failover, cannot be overwritten by the old primary, and are deleted with their database. A Raft snapshot that
 // contains them has a version that older binaries reject.
 func TestSent(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
@@ -43,7 +43,9 @@ func TestSent(t *testing.T) {
 	}
 }
 
-// Above MaxSent, the cursors of removed sinks are dropped. If that is not enough, the command is rejected.
+// The cluster state stores at most MaxSent read positions of sinks (consumers of row changes). When there are
+// more, it drops the positions of sinks that are no longer configured. If too many remain, the update is
+// rejected.
 func TestSentIsBounded(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	cursors := map[string]string{}
@@ -65,8 +67,9 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// IsNewSink stays false for a sink after its last cursor is deleted, and is false in a cluster that was
-// recreated from its archive.
+// A sink (a consumer of row changes) that has run before does not count as new, even after its stored read
+// positions are deleted. No sink counts as new in a cluster that was recreated from its archive, because the
+// positions were lost then.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

@@ -77,7 +77,7 @@ func TestTasks(t *testing.T) {
 	}
 }
 
-// A running task is never dropped, however many tasks follow it.
+// The cluster state drops old tasks to limit its size, but keeps a running task however many tasks follow it.
 func TestTasksAreBounded(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), beginTaskOf("runs", 1, 1, "app"))
 	var many []string
@@ -96,8 +96,8 @@ func TestTasksAreBounded(t *testing.T) {
 	}
 }
 
-// A snapshot with tasks has a version that older binaries reject, because they would drop the tasks.
-// Without tasks they can still read it.
+// A Raft snapshot that contains tasks has a format version that older binaries reject, because they would drop
+// the tasks. The same state without tasks is still written as version 1.
 func TestTasksInSnapshots(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	for _, want := range []string{`"version":1,`, `"version":2,`} {

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// Any set of replicas of the size that Caught returns intersects every quorum. If there are witnesses, no
-// smaller size is enough.
+// Caught returns how many voters must have all commits, so that every quorum includes at least one of them. The
+// test checks that this number is large enough, for up to seven voters. With witnesses (voters that store no
+// data), it also checks that no smaller number would do.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

@@ -12,7 +12,7 @@ import (
 // the voters once the databases are closed to writers.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
-	Held   time.Duration `json:"held,omitempty"` // how long writers have already been locked out
+	Held   time.Duration `json:"held,omitempty"` // in a switchover, how long the primary has already blocked writers
 	Heir   string        `json:"heir,omitempty"` // ID of the node that a switchover hands over to
 }
 
@@ -23,15 +23,19 @@ type receivedTermEnd struct {
 	at    time.Time
 }
 
-// Contacts tracks the last contact with each node that has claimed to be primary. A candidate uses it to fill
-// in the failover record, to learn whether it is the target of a switchover, and to decide whether it must
-// wait for the last primary. It is safe for concurrent use.
+// Contacts tracks the last contact with each node that has claimed to be primary. It is safe for concurrent
+// use. A candidate for primary uses it to:
+//   - fill in its entry in the failover history
+//   - learn whether it is the target of a switchover
+//   - decide whether it must wait for the last primary's database positions
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
-	// the newest notice that a node's term as primary ended, by node ID; guarded by mu
+	// termEnds holds, by node ID, the notice about the end of that node's latest term as primary. Guarded by
+	// mu.
 	termEnds map[string]receivedTermEnd
-	// followed is the newest epoch whose primary was heard from during its term. Guarded by mu.
+	// followed is the newest epoch in which this node granted a lease renewal to the promoted primary. Renewals
+	// that a candidate requests before its promotion do not count. Guarded by mu.
 	followed uint64
 }
 
@@ -47,11 +51,13 @@ func (c *Contacts) Hear(node string, at time.Time) {
 	c.heard[node] = at
 }
 
-// Leave records the end of a node's term. Only the first notice for an epoch counts.
+// Leave records a notice that a node's term as primary has ended. Only the first notice for an epoch counts.
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.termEnds[node]; w.epoch < epoch { // keep the first notice; both the node and its guard process may send one
+	// Both the node and its watchdog process (the guard) may report the end of the same term. Keep the first
+	// report.
+	if w := c.termEnds[node]; w.epoch < epoch {
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}
 }
@@ -64,8 +70,9 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// Before returns a failover record with the facts about the given previous primary filled in. It also
-// returns when writes stopped, with a monotonic clock reading, or the zero time if that is unknown.
+// Before returns a partly filled failover record: why the previous primary's term ended, when that primary was
+// last heard from, and when its writes stopped. The stopped result repeats the last of these times with a
+// monotonic clock reading. It is the zero time if unknown.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -75,13 +82,16 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		// Contact is when this node's own term as primary ended, or zero after a process restart.
+		// This node was itself the previous primary, so the end of its own term counts as the last contact.
+		// That time is zero if the process has restarted since.
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard)
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		if termEnd.Held > 0 { // writes stopped when the primary locked writers out
+		// In a switchover, the primary reports how long it had already blocked writers. The outage began that
+		// long before its report arrived.
+		if termEnd.Held > 0 {
 			stopped = termEnd.at.Add(-termEnd.Held)
 		}
 	default:
@@ -91,22 +101,23 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 	return f, stopped
 }
 
-// Last returns when a node was last heard from, or the zero time if it has not been since this node
-// started.
+// Last returns when a node was last heard from. It returns the zero time if there has been no contact since
+// this process started.
 func (c *Contacts) Last(node string) time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.heard[node]
 }
 
-// Follow records that a primary was heard from during its term.
+// Follow records that this node has granted a lease renewal to p after p's promotion to primary.
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.followed = max(c.followed, p.Epoch)
 }
 
-// Followed reports whether p or a later primary was heard from during its term, since this node started.
+// Followed reports whether this process has granted a lease renewal to the primary p, or to a later primary.
+// Renewals granted before a primary's promotion do not count.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

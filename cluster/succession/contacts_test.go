@@ -42,8 +42,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// TestChosen checks that Chosen is true only for the node that a switchover named, and only for the primary
-// and epoch that sent the notice.
+// A node counts as chosen only if the previous primary named it as the target of a switchover. A switchover by
+// another primary or in another epoch does not count.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

@@ -1,7 +1,10 @@
-// Package succession speeds up the replacement of an unresponsive primary. A [Succession] makes this node
-// campaign as soon as a quorum has stopped hearing from the primary. A [Spokesman], which the guard runs,
-// notifies the voters that a dead node is fenced and asks the best voter to campaign. [Contacts] tracks the
-// last contact with each primary for the failover record.
+// Package succession speeds up the replacement of an unresponsive primary.
+//   - A [Succession] makes this node start an election as soon as a quorum has stopped hearing from the
+//     primary.
+//   - A [Spokesman] lets a dead primary's watchdog process (the guard) notify the voters that writes have
+//     stopped. It then asks the most suitable voter to start an election.
+//   - [Contacts] tracks when each primary was last heard from. The next primary records that time in the
+//     failover history.
 //
-// The package does not promote a node. If it fails to start an election, Raft's own timeouts do.
+// The package does not promote a node. If it fails to start an election, Raft's own timeouts start one.
 package succession

@@ -7,18 +7,24 @@ import (
 )
 
 const (
-	methodQuiet    = "cluster.quiet"    // requests a voter's Fitness and the time since it last granted a renewal
-	methodCampaign = "cluster.campaign" // sent by a dead primary's guard process to make a voter start an election
-	// sent by a former primary or candidate, or its guard process: nothing can be written in the epoch any more
+	// methodQuiet asks a voter how suitable it is as the next primary, and how long ago it last granted a lease
+	// renewal.
+	methodQuiet = "cluster.quiet"
+	// methodCampaign asks a voter to start an election. A dead primary's watchdog process (the guard) sends it.
+	methodCampaign = "cluster.campaign"
+	// MethodFenced notifies a voter that nothing can be written in an epoch any more. The sender is the epoch's
+	// former primary or candidate, or that node's watchdog process (the guard).
 	MethodFenced = "cluster.fenced"
 )
 
-// Fitness describes how suitable a voter is as the next candidate.
+// Fitness describes how suitable a voter is as the next primary.
 type Fitness struct {
-	LastIndex uint64 `json:"lastIndex"` // last index of the node's Raft log, which decides whether it can be elected
-	Abstains  bool   `json:"abstains"`  // the node declines to be primary or may not be, for example because failover is paused
-	Priority  int    `json:"priority"`
-	Full      bool   `json:"full,omitempty"` // a disk of the node is full
+	LastIndex uint64 `json:"lastIndex"` // last index of the node's Raft log; a node whose log lags may be unable to win an election
+	// Abstains is true if the node declines to be primary or is not allowed to be, for example because failover
+	// is paused.
+	Abstains bool `json:"abstains"`
+	Priority int  `json:"priority"`
+	Full     bool `json:"full,omitempty"` // a disk of the node is full
 }
 
 func (f Fitness) merit() promote.Merit { return promote.Merit{Full: f.Full, Priority: f.Priority} }
@@ -32,8 +38,8 @@ func (f Fitness) compare(g Fitness) int {
 		}
 		return 1
 	}
-	// The length of the Raft log ranks before disk space and priority, because it decides which node can win
-	// the election. A winner whose disk is full can transfer leadership afterwards.
+	// The length of the Raft log ranks before disk space and priority, because a node whose log lags may be
+	// unable to win the election. A winner whose disk is full can transfer leadership afterwards.
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 

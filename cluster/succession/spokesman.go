@@ -18,7 +18,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Peer is a node's ID and address, for use by another process on a member's host.
+// Peer is a voter's ID and address. A node's watchdog process (the guard) uses it to contact that voter if the
+// node dies or hangs.
 type Peer struct {
 	ID      string `json:"id"`
 	Address string `json:"address"` // HOST:PORT
@@ -29,14 +30,14 @@ type campaignResponse struct {
 	Began bool `json:"began"`
 }
 
-// Spokesman is the RPC client of the guard, a node's watchdog process. It notifies the voters on behalf of a
-// node that has died or hangs. It does not listen on a port.
+// Spokesman is an RPC client that acts on behalf of a node without listening on a port. A node's watchdog
+// process (the guard) uses it to notify the voters when the node has died or hangs. A node that is about to
+// bootstrap from an archive uses it to check whether the old cluster still runs.
 type Spokesman struct {
 	client *rpc.Client
 }
 
-// NewSpokesman returns a Spokesman that authenticates as the given node, using the token from that node's
-// data directory.
+// NewSpokesman returns an RPC client that uses the cluster token to authenticate as the node with the given ID.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	credentials, err := secure.NewCredentials(token, node)
 	if err != nil {
@@ -81,13 +82,13 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 // Close closes the connections.
 func (s *Spokesman) Close() error { return s.client.Close() }
 
-// TellFenced notifies the voters that nothing can be written in epoch or any lower one, and then asks the
-// best of them to campaign immediately. The caller must have made sure that the databases are closed to
-// writers.
+// TellFenced notifies the voters that nothing can be written in epoch or any lower one. It then asks the most
+// suitable voter to start an election immediately. The caller must have made sure that the databases are closed
+// to writers.
 //
-// It waits for the voters' responses until ctx is done, but only briefly once a quorum has responded. It
-// returns the number of voters that responded. A voter that misses the notice waits for the lease to
-// expire.
+// TellFenced waits for the voters to acknowledge the notice until ctx is done. Once a quorum has done so, it
+// waits only briefly for the rest. It returns the number of acknowledgments. A voter that misses the notice
+// waits for the lease to expire.
 func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
 	results := s.notifyAll(ctx, epoch, voters)
 	var errs []error
@@ -115,8 +116,8 @@ func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer)
 	return len(results), errors.Join(errs...)
 }
 
-// notifyGrace is how long to wait for the remaining voters once a quorum, which can already elect a leader,
-// has responded.
+// notifyGrace is how long to wait for the remaining voters after a quorum has responded. It is short because a
+// quorum can already elect a leader.
 const notifyGrace = 30 * time.Millisecond
 
 // notifyResult is one voter's response to a FencedRequest, or the error.

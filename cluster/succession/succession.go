@@ -15,15 +15,16 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// renewalTimer tracks the time since this node last granted a renewal. It is safe for concurrent use.
+// renewalTimer tracks the time since this node last granted the primary a lease renewal. It is safe for
+// concurrent use.
 type renewalTimer struct {
 	expired *time.Timer // fires when the lease expires, unless it is renewed first
 
 	mu    sync.Mutex
-	after time.Duration // how long the primary may write after a renewal; guarded by mu
-	last  time.Duration // time of the last renewal, or of the timer's creation, on CLOCK_BOOTTIME; guarded by mu
-	from  string        // ID of the node that requested the last renewal; guarded by mu
-	term  uint64        // the Raft term at the last renewal; guarded by mu
+	after time.Duration // how long the primary may write after a lease renewal; guarded by mu
+	last  time.Duration // time of the last lease renewal, or of the timer's creation, on CLOCK_BOOTTIME; guarded by mu
+	from  string        // ID of the node that requested the last lease renewal; guarded by mu
+	term  uint64        // the Raft term at the last lease renewal; guarded by mu
 }
 
 func newRenewalTimer(after time.Duration) *renewalTimer {
@@ -32,7 +33,7 @@ func newRenewalTimer(after time.Duration) *renewalTimer {
 	return q
 }
 
-// reset records a renewal and restarts the timer.
+// reset records a renewal of the primary's lease and restarts the timer.
 func (q *renewalTimer) reset(from string, term uint64, after time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -47,7 +48,8 @@ func (q *renewalTimer) limit() time.Duration {
 	return q.after
 }
 
-// since returns the time since the last renewal, with that renewal's sender and Raft term.
+// since returns the time since the last lease renewal, the ID of the node that requested it, and the Raft term
+// at that time.
 func (q *renewalTimer) since() (length time.Duration, primary string, term uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -64,22 +66,25 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Archive gives access to the archive voter.
+// Archive gives access to the archive voter, an object store that casts the third vote in a cluster of two
+// hosts.
 type Archive interface {
-	// Quiet reports whether the record of the archive voter with the given ID shows that the other host
-	// neither holds a lease there nor is being elected. It must return within a short time.
+	// Quiet reads the state of the archive voter with the given ID. That voter is an object store that casts
+	// the third vote for two hosts. Quiet reports whether the other host is inactive there: it holds no lease
+	// and is not being elected. Quiet must return within a short time.
 	Quiet(ctx context.Context, id string) bool
 }
 
-// Succession makes this node campaign when the primary stops renewing its lease. Run must be called only
-// once. The other methods are safe for concurrent use.
+// Succession makes this node start an election when the primary stops renewing its lease. Run must be called
+// only once. The other methods are safe for concurrent use.
 type Succession struct {
 	member   *member.Member
 	config   Config
 	renewals *renewalTimer
 }
 
-// New returns a member's Succession. Run does nothing until the first renewal is recorded.
+// New returns a member's Succession. Its Run method starts no election until the first lease renewal is
+// recorded.
 func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, renewals: newRenewalTimer(config.Timing.Lease - config.Timing.Margin)}
 }
@@ -93,15 +98,18 @@ func (s *Succession) RenewedFor(primary string, length time.Duration) {
 	s.renewals.reset(primary, s.member.Raft.Status().Term, t.Lease-t.Margin)
 }
 
-// quietResponse is the response to methodQuiet.
+// quietResponse is a voter's report of how suitable it is as the next primary, and how long ago it last granted
+// a lease renewal.
 type quietResponse struct {
 	Fitness
-	Quiet time.Duration `json:"quiet"` // time since the voter last granted another node's renewal, or since it started
+	// Quiet is the time since the voter last granted a lease renewal to another node. If it has granted none,
+	// Quiet is the time since it started.
+	Quiet time.Duration `json:"quiet"`
 }
 
-// Run starts an election as soon as the primary's lease has expired because a quorum has received no
-// renewal. Raft alone would be slower: its followers wait for a longer randomized timeout, and may need a
-// second one. If this election fails, Raft's timeouts remain the fallback. Run returns when ctx is done.
+// Run starts an election as soon as a quorum has received no renewal request for so long that the primary's
+// lease has expired. Raft alone would be slower: its followers wait for a longer randomized timeout, and may
+// need a second one. If this election fails, Raft's timeouts remain the fallback. Run returns when ctx is done.
 func (s *Succession) Run(ctx context.Context) {
 	for {
 		select {
@@ -113,15 +121,16 @@ func (s *Succession) Run(ctx context.Context) {
 	}
 }
 
-// replacePrimary polls the voters and campaigns when it is this node's turn. The voters that no longer hear
-// the primary take turns half a lease apart, the best candidate first. It returns when there is a new leader,
-// the primary renews again, this node is not a voter, or ctx is done.
+// replacePrimary polls the voters and starts an election when it is this node's turn. The voters that no longer
+// hear from the primary take turns, best candidate first, half a lease duration apart. It returns when there is
+// a new leader, the primary renews its lease again, this node is not a voter, or ctx is done.
 func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
-		// Do not campaign against a leader that was elected after the last renewal, or that has not been promoted
-		// to primary yet. If that leader fails, Raft's own timeouts detect it.
+		// Do not start an election against a new Raft leader. A leader is new if it was elected after this node
+		// last granted a lease renewal, or if its promotion to primary is still pending. If that leader fails,
+		// Raft's own timeouts detect it.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -147,14 +156,16 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters how long ago they last granted a renewal. The wait result is zero if the
-// lease has expired on a quorum, and otherwise the time until the next poll. The rank result is this node's
-// place in the order of campaigning: 0 is first, and -1 is never. Only voters on which the lease has expired
-// rank ahead of this node.
+// pollVoters asks the other voters how long ago they last renewed the primary's lease. It returns:
+//   - rank: this node's turn to start an election, where 0 is first and -1 is never. Only voters that consider
+//     the lease expired can come before this node.
+//   - wait: zero if a quorum considers the lease expired, and otherwise the time until the next poll.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
-	voters := s.member.Voters() // the order is the same on every node, and breaks ties
+	// The voters are in the same order on every node, so the order can break ties between equally good
+	// candidates.
+	voters := s.member.Voters()
 	answers := make([]quietResponse, len(voters))
 	var wg sync.WaitGroup
 	for i, v := range voters {
@@ -176,8 +187,9 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive reads the archive voter's record and converts it to the response that a host would send. The
-// response reports an expired lease if the record is known to hold no valid one.
+// pollArchive builds a poll response for the archive voter (an object store that casts the third vote), which
+// cannot respond itself. The response reports the primary's lease as expired if the store shows that the other
+// host holds no lease and is not being elected.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -186,9 +198,9 @@ func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	return answer
 }
 
-// evaluateResponses returns this node's place in the order of campaigning (0 is first, -1 is never), and
-// the time until the lease has expired on a quorum. A voter that did not respond has a zero entry in
-// answers.
+// evaluateResponses returns this node's turn to start an election (0 is first, -1 is never). It also returns
+// the time until a quorum considers the primary's lease expired. A voter that did not respond has a zero entry
+// in answers.
 func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
@@ -220,8 +232,9 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign starts an election immediately. The from argument is the ID of the primary to replace. If a
-// different node already leads, campaign does nothing and returns true.
+// campaign starts an election immediately, to replace the primary whose ID is in the from argument. If some
+// other node is already the Raft leader, no election is needed, and campaign reports success without starting
+// one.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil
@@ -238,7 +251,8 @@ func (s *Succession) Willing(ctx context.Context, id string) bool {
 		!answer.Abstains
 }
 
-// Fittest returns the other voters that respond, except witnesses, best candidate first.
+// Fittest returns the IDs of the other voters, ordered by their suitability as primary, best first. It omits
+// witnesses and voters that do not respond.
 func (s *Succession) Fittest(ctx context.Context) []string {
 	others := slices.DeleteFunc(slices.Clone(s.member.State().Keepers(s.member.Voters())),
 		func(id string) bool { return id == s.member.Self() })
@@ -248,8 +262,8 @@ func (s *Succession) Fittest(ctx context.Context) []string {
 	})
 }
 
-// Survey queries the fitness of other members concurrently, and returns it by ID. A member that does not respond
-// within a lease is left out.
+// Survey asks the given members concurrently how suitable they are as the next primary, and returns their
+// responses by ID. It omits a member whose request fails or takes longer than the lease duration.
 func (s *Succession) Survey(ctx context.Context, ids []string) map[string]Fitness {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Lease)
 	defer cancel()

@@ -26,9 +26,9 @@ var clusterBase = []string{
 // subpackages.
 func clusterBaseAnd(packages ...string) []string { return append(packages, clusterBase...) }
 
-// allowed lists, for each part of the module, the parts that it may import. cmd is the top layer, then
-// node, then cluster and archive, with walstream at the bottom. The first matching rule applies, so longer
-// paths come first. A path includes its subpackages unless it ends in " itself".
+// allowed maps each part of the module to the parts that it may import. The top layer is cmd, then come node,
+// then cluster and archive, with walstream at the bottom. The first matching rule applies, so a subdirectory's
+// rule precedes its parent's. A path includes its subpackages unless it ends in " itself".
 var allowed = []struct {
 	part string
 	may  []string
@@ -38,8 +38,8 @@ var allowed = []struct {
 	// Package dbfile manages local database files and makes no RPCs, so it may import only two subpackages of
 	// cluster.
 	{"node/internal/database/dbfile", []string{"node", "cluster/aligned", "cluster/state", "walstream"}},
-	// Package generate imports native to build the SQLite extension. To keep that build step independent of the
-	// rest of the module, native may import none of its packages.
+	// Package native must not import any other package of this module. The tool that builds the SQLite
+	// extension (package generate) imports native, and must stay independent of the rest of the module.
 	{"node/extension/native", nil},
 	{"node/extension/generate", []string{"node/extension/native"}},
 	{"node", []string{"node", "cluster", "archive", "walstream"}},
@@ -69,9 +69,9 @@ var nodeLayers = [][]string{
 	{"internal/host", "internal/units", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
-	// Packages fanout and changelog are in a lower layer than their parent directories, because lower layers
-	// use them. Package config imports them to validate settings, and package database notifies fanout of each
-	// commit.
+	// Packages fanout and changelog are in a lower layer than their parent directories, because packages below
+	// those parents import them. Packages config and database import fanout, and package sink imports
+	// changelog.
 	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
 	{"internal/cdc/sink"},
 	{"config"},
@@ -97,7 +97,8 @@ func nodePart(dir string) (part string, layer int) {
 	return part, layer
 }
 
-// layerViolation returns why the package in dir may not import target, both inside node, or "" if it may.
+// layerViolation returns why the package in dir may not import target, or "" if it may. Both packages must be
+// in the node directory or below it.
 func layerViolation(dir, target string) string {
 	from, upper := nodePart(dir)
 	to, lower := nodePart(target)
@@ -197,9 +198,9 @@ func TestImportViolation(t *testing.T) {
 	}
 }
 
-// Every import follows the layering rules of importViolation. Test files are exempt and may use any package,
-// including testcluster. Files in the module's root, in testdata and in nested modules are not checked
-// either.
+// Every import in the module follows the layering rules of importViolation. Test files are exempt and may use
+// any package, including testcluster. The test also skips files in the module's root, testdata, hidden
+// directories and nested modules.
 func TestImportDirection(t *testing.T) {
 	root, err := filepath.Abs(filepath.Join("..", ".."))
 	if err != nil {

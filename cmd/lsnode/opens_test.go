@@ -27,14 +27,14 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// Package catalog may remove the placeholder files that it had created at database paths, if the node never
-	// became a cluster member.
+	// Package catalog creates empty placeholder databases before a node joins a cluster, and removes them if
+	// the join fails.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }
 
-// forbiddenCalls returns the functions of allowedCallers that the given file uses without permission. dir
-// is the file's directory.
+// forbiddenCalls returns the names of the restricted functions that file uses although allowedCallers does not
+// permit it. The dir argument is the file's directory.
 func forbiddenCalls(dir string, file *ast.File) (wrong []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.SelectorExpr)

@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	_ "github.com/mattn/go-sqlite3" // the driver
+	_ "github.com/mattn/go-sqlite3" // registers the "sqlite3" driver with database/sql
 )
 
 // notes accesses the notes database. Each call opens a new connection, because a connection that has read
