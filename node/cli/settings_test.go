@@ -152,8 +152,8 @@ func TestConfigFileErrors(t *testing.T) {
 			}
 		})
 	}
-	// A file named by LSNODE_CONFIG or by --config=FILE is loaded too, as the error about its unknown key
-	// shows.
+	// The configuration file can also be named by LSNODE_CONFIG or by --config=FILE. The test file has a
+	// misspelled key, so an error about that key proves that the file was loaded.
 	path := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "nmae: n1\n")
 	for _, got := range []outcome{call(t, []string{"LSNODE_CONFIG=" + path}, nil, "run"), call(t, nil, nil, "run", "--config="+path)} {
 		if !strings.Contains(got.err, path+`:1: unknown key "nmae"; did you mean "name"?`) {
@@ -216,7 +216,8 @@ func TestLog(t *testing.T) {
 	}
 }
 
-// Package cli does not create the data directory; the node does.
+// The command-line code for "lsnode run" does not create the data directory. That is left to the node, which
+// this test replaces with a stub.
 func TestDataDirIsNotCreated(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	call(t, nil, nil, "run", "--name", "n1", "--data-dir", dir)

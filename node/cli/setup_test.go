@@ -61,7 +61,8 @@ func TestPrivilegedPort(t *testing.T) {
 	}
 }
 
-// Every flag of setup reaches the node's configuration, is handled by setup itself, or is rejected.
+// "lsnode setup" ignores none of its flags silently. It copies each flag to the node's configuration, handles
+// the flag itself, or rejects it.
 func TestSetupDropsNoFlag(t *testing.T) {
 	a := &app{settings: new(settings)}
 	parse := func(args ...string) (*cli, *kong.Context) {

@@ -14,8 +14,8 @@ import (
 
 var escapes = regexp.MustCompile(`\x1b\[[0-9;]*m`)
 
-// Colors do not affect column alignment. Cells in ROLE and ALIVE are colored, but the same words in other
-// columns are not.
+// Colors do not affect a table's column alignment. Words such as "primary" are colored in the ROLE and ALIVE
+// columns, but not in the test's other columns.
 func TestTable(t *testing.T) {
 	var lines [2]string
 	for i, p := range []palette{false, true} {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestErrorsMoveNoCursor checks that terminal escape sequences in a server's response, a file name or an
-// argument never reach the output.
+// TestErrorsMoveNoCursor checks that error messages do not pass on terminal escape sequences from a server's
+// response, a file name or an argument.
 func TestErrorsMoveNoCursor(t *testing.T) {
 	const evil = "\x1b]0;title\x07\x1b[2J\u009b2Jgone\u202e\r"
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

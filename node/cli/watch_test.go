@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// updateStatus modifies the status that the node reports.
+// updateStatus modifies the status that the fake node reports.
 func (n *fakeNode) updateStatus(change func(st *api.Status)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,7 +51,7 @@ func interrupt(t *testing.T, cmd *exec.Cmd) {
 	}
 }
 
-// If the output is not a terminal, each change of status is printed once.
+// If its output is not a terminal, "status --watch" prints each change of status once.
 func TestWatchWritesChanges(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
@@ -75,8 +75,8 @@ func TestWatchWritesChanges(t *testing.T) {
 	}
 }
 
-// A change in lag or backlog age alone does not print a new status, but a commit does. The caller's status
-// value is not modified.
+// "status --watch" prints the status again after a commit, but not if only the replication lag or the age of
+// the archive backlog has changed. Comparing two statuses does not modify them.
 func TestWatchIgnoresClocks(t *testing.T) {
 	for _, asJSON := range []bool{false, true} {
 		var b bytes.Buffer
@@ -103,8 +103,8 @@ func TestWatchIgnoresClocks(t *testing.T) {
 	}
 }
 
-// On a terminal, the status is redrawn in place and in color, and the terminal's modes are restored on
-// exit.
+// On a terminal, "status --watch" redraws the status in place and in color. On exit, it restores the cursor and
+// line wrapping.
 func TestWatchRedrawsTerminal(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, "lsn1-a", tableStatus())
@@ -142,8 +142,8 @@ func TestWatchRedrawsTerminal(t *testing.T) {
 	}
 }
 
-// Lines that do not fit on the terminal are replaced by "… N more lines". If the node becomes unreachable,
-// both the error and the last status are shown.
+// "status --watch" replaces lines that do not fit on the terminal with "… N more lines". If the node becomes
+// unreachable, the screen shows both the error and the last status.
 func TestWatchScreen(t *testing.T) {
 	var b bytes.Buffer
 	v := &screenView{w: &b, every: time.Second, height: func() int { return 6 }}

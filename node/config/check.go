@@ -16,19 +16,19 @@ import (
 
 // Prepared holds the values that [Config.Prepare] resolves on this host.
 type Prepared struct {
-	Group  int          // group ID of replica files; 0 for the process's group
+	Group  int          // ID of Config.FileGroup, the group of database files; 0 if none is configured
 	Seals  *sealed.Keys // the archive's encryption keys; nil if it is not encrypted
 	Timing cluster.Timing
 	Token  secure.Token // zero if no token is configured
 	// ExecEnv holds the variables of Config.ExecEnvFile.
 	ExecEnv []string
-	// Doubled has a warning for each file that is replicated under two database names. Prepare normally
-	// rejects such a file. It only warns if the data directory already has state for both names.
+	// Doubled has a warning for each file that is replicated under two database names. [Config.Prepare] reports
+	// such a file here if the data directory already has state for both names, and returns an error otherwise.
 	Doubled []string
 }
 
-// Prepare loads the keys, tokens and certificates that the configuration refers to, and resolves its file
-// group and timing. It returns all problems in one error, and modifies nothing.
+// Prepare loads the keys, tokens and certificates that the configuration refers to, and resolves its file group
+// and timing. It joins the problems that it finds into one error, and modifies nothing.
 func (c Config) Prepare() (p Prepared, err error) {
 	errs := make([]error, 5, 9)
 	p.Doubled, errs[4] = c.checkDistinct()
@@ -93,8 +93,8 @@ func (c Config) Check() error {
 	return c.CheckBootstrap(c.Archive != "")
 }
 
-// CheckBootstrap returns an error if bootstrapping would create a cluster with no databases and no watched
-// directory. Set restored if the archive provides databases.
+// CheckBootstrap returns an error if a new cluster would have neither a database nor a directory to watch for
+// databases. Pass true for restored if the cluster gets its databases from the archive.
 func (c Config) CheckBootstrap(restored bool) error {
 	if len(c.Databases) > 0 || c.DBDir != "" || restored {
 		return nil

@@ -42,24 +42,24 @@ const (
 // DefaultFileMode is the default mode of replica files.
 const DefaultFileMode = 0o644
 
-// Config is the configuration of a node. node.Run fills in the defaults and validates it once.
+// Config is the configuration of a node. node.Run fills in the defaults and validates it.
 type Config struct {
 	Name      string     // display name, unique among live nodes; default: the host name
-	DataDir   string     // holds the node's ID, token, Raft state and log; created if missing; required
+	DataDir   string     // holds the node's ID, token, Raft state and transaction log; created if missing; required
 	Databases []Database // files to replicate; default none
 	// DBDir is a directory that is watched for databases and in which new replicas are created. By default
 	// nothing is watched, and replicas go to DataDir/db.
 	DBDir  string
 	Listen string // HOST:PORT for node-to-node TCP and UDP; default 0.0.0.0:7400
-	// Advertise is the HOST:PORT at which other nodes reach Listen. It defaults to Listen, with this host's
-	// address in place of an unspecified one.
+	// Advertise is the HOST:PORT at which other nodes reach this node. It defaults to the Listen address, with
+	// this host's name or IP address in place of a wildcard such as 0.0.0.0.
 	Advertise string
 	HTTP      string // HOST:PORT of the HTTP API and status page; default 127.0.0.1:7480
 	// HTTPCert is the certificate file for serving HTTPS. It is reloaded when it changes. The default is plain
 	// HTTP.
 	HTTPCert     string
 	HTTPKey      string   // private key file; required with HTTPCert
-	HTTPClientCA string   // CA file for client certificates; by default clients need none
+	HTTPClientCA string   // CA file for verifying client certificates; by default none are required
 	Archive      string   // URL of the archive; default none
 	ArchiveAlso  []string // URLs of additional archive destinations, each written independently; default none
 	// ArchiveVotes sets whether the archive acts as the third voter of a two-host cluster. Setting it on one
@@ -70,7 +70,7 @@ type Config struct {
 	Adopt     bool
 	NATS      string // URL of an external NATS server; by default the node uses its embedded server
 	Token     string // the cluster's secret; default: the token in DataDir, or a new one for a new cluster
-	Nonvoter  bool   // run as a read replica that never becomes primary; default false
+	Nonvoter  bool   // run as a read replica, which never votes or becomes primary; default false
 	NoPromote bool   // vote but never become primary; default false
 	// Witness makes the node a voter that stores no databases and never becomes primary. A node that joined as
 	// a witness remains one. Default false.
@@ -78,26 +78,31 @@ type Config struct {
 	Priority int // among up-to-date nodes, the highest priority becomes primary; default 0
 	// Peers lists members to join through, each as HOST:PORT, dns:NAME:PORT or srv:NAME. Without peers, the
 	// node resumes from its data directory or bootstraps a single-node cluster.
-	Peers  []string
-	OrJoin bool // if the cluster that owns the archive is still running, join it instead of failing; default false
+	Peers []string
+	// OrJoin applies when a node is about to bootstrap from an archive whose cluster is still running. If it is
+	// set, the node joins that cluster instead of failing. Default false.
+	OrJoin bool
 	// Expect is the number of nodes that bootstrap a new cluster together if none of their peers belongs to a
 	// cluster. With the default, 0, a node that has peers never bootstraps; it can only join.
 	Expect int
 	Timing string // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
-	// FileMode holds the permission bits of replicas and their -wal and -shm files. The default is 0644. Any
-	// other value also applies to the primary's files.
-	FileMode  os.FileMode
-	FileGroup string // group of replicas, by name or number; default: the process's group
-	LogBytes  int64  // size limit of the transaction log; default 1 GiB
+	// FileMode holds the permission bits of replicas and their -wal and -shm files. The default, 0644, applies
+	// only to newly created replicas. Any other value is also applied to existing database files, including the
+	// primary's.
+	FileMode os.FileMode
+	// FileGroup is the group, by name or number, that is set on database files. By default an existing file
+	// keeps its group, and a new replica gets the process's group.
+	FileGroup string
+	LogBytes  int64 // size limit of the transaction log; default 1 GiB
 	// Replace allows the node to rename an existing file that occupies the path of a replica or a restored
 	// database. Default false.
 	Replace bool
 	Exec    string // shell command of an application to run; default none
-	// ExecOn selects when the application runs: "always" (the default), or only while the node is "primary"
-	// with writable databases.
+	// ExecOn selects when the application runs. With "always" (the default), it runs in every role. With
+	// "primary", it runs only while this node is the primary and its databases are writable.
 	ExecOn string
-	// ExecRestart selects when the application is restarted: "never" (the default), or on "promote", once the
-	// databases are writable.
+	// ExecRestart selects whether the application is restarted when this node becomes primary. With "never"
+	// (the default), it is not. With "promote", it is restarted once the databases are writable.
 	ExecRestart string
 	ExecDir     string // the application's working directory; default: that of this process
 	ExecEnvFile string // file of NAME=VALUE lines that are added to the application's environment; default none
@@ -116,14 +121,15 @@ type Config struct {
 	// ChangesTo lists the sinks to which the change logs are sent, each as NAME=URL#OPTIONS. Package sink
 	// defines the syntax. Default none.
 	ChangesTo []string
-	Extension bool  // create a socket next to each database for applications that load lsnode.so; default false
+	Extension bool  // create a socket next to each database for the SQLite extension lsnode.so; default false
 	Hooks     Hooks // commands to run when roles change; default none
-	// Guard is the command line of the guard process, which must call guard.Watch. If it is nil, node.Run
-	// starts no guard, and node.Start re-executes the current program as the guard.
+	// Guard is the command line of the guard, a watchdog process that makes the databases read-only if the node
+	// crashes or hangs. That process must call guard.Watch. If Guard is nil, node.Run starts no guard, whereas
+	// node.Start re-executes the current program as the guard.
 	Guard []string
-	// Worker is the command line of the process that runs client SQL, which must call engine.Main. If it is
-	// nil, node.Start re-executes the current program as the worker. With node.Run, the node then runs no
-	// client SQL itself and relies on other nodes.
+	// Worker is the command line of the process that runs client SQL. That process must call engine.Main. If
+	// Worker is nil, node.Start re-executes the current program as the worker, whereas a node started with
+	// node.Run executes no client SQL itself.
 	Worker []string
 	// Reload, if set, delivers complete new configurations to the running node. The node applies new databases,
 	// ArchivePolicy, ChangesTo and the HTTP token files, and reloads its certificate. A changed setting that
@@ -132,8 +138,8 @@ type Config struct {
 	// Reread, if set, reads and returns the current configuration. The node calls it for "lsnode restart-app",
 	// and applies the [ApplicationSettings] from the result. It may be called concurrently.
 	Reread func() (Config, error)
-	// AuditInterval is the duration of one audit round, which reads every page of every database from disk and
-	// verifies its checksum. A negative value disables audits. Default 24h.
+	// AuditInterval is the period of the audit, which reads every page of every database from disk and verifies
+	// its checksum. The reads are spread over the period. A negative value disables audits. Default 24h.
 	AuditInterval time.Duration
 	// NATSCredentials, NATSNkey and NATSCA are files for the external NATS server: the user's credentials
 	// (.creds), the user's nkey seed, and the CAs for the server's certificate. They are read again for each
@@ -158,8 +164,9 @@ type Config struct {
 	HTTPCORSOrigins []string
 	// SQLIdle limits how long an SQL client's transaction may be idle after it has written. SQLTime limits the
 	// total duration of such a transaction or of a single write. Both matter because the application on the
-	// primary cannot write in the meantime. SQLMemory limits the bytes that SQLite may allocate for all SQL
-	// clients together. The defaults are 2s, 10s and 256 MiB.
+	// primary cannot write in the meantime. A request with the cluster token can override both. SQLMemory
+	// limits the bytes that SQLite may allocate for all SQL clients together. The defaults are 2s, 10s and 256
+	// MiB.
 	SQLIdle, SQLTime time.Duration
 	SQLMemory        int64
 	// Proxies are the HTTP proxies in front of this node's applications. Their order must be the same on all
@@ -183,8 +190,9 @@ type Config struct {
 	Embedded bool
 }
 
-// WithDefaults returns a copy of the configuration with zero fields set to their defaults, and with
-// DataDir, DBDir and the database paths made absolute.
+// WithDefaults returns a copy of the configuration with defaults filled in, and with DataDir, DBDir and the
+// database paths made absolute. Some fields, such as Advertise and Token, stay empty, because the node
+// determines their defaults when it starts.
 func (c Config) WithDefaults() (Config, error) {
 	if c.Name == "" {
 		host, err := os.Hostname()
@@ -373,12 +381,13 @@ func (c Config) validateDatabases() (errs []error) {
 	return errs
 }
 
-// CopyPath returns the default path of the replica of a database, used if none is configured.
+// CopyPath returns the default path of the named database's replica, with the extension ".db".
+// [Config.CopyPlace] can keep the extension of the original file.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace returns the default path of the named database's replica. The path gets the extension of file,
-// the file name under which the database was registered. It gets ".db" instead if file is empty, or is not a
-// name that [FileName] could return for this database.
+// CopyPlace returns the default path of the named database's replica. The file argument is the database's
+// registered file name, as returned by [FileName], and supplies the extension. If that argument is empty or
+// invalid for this database, the extension is ".db".
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {
@@ -393,9 +402,9 @@ func (c Config) CopyPlace(name, file string) string {
 	return filepath.Join(c.DataDir, "db", name+extension)
 }
 
-// FileName returns the file name for replicas of the database at path: name plus the extension of path. It
-// uses ".db" if the extension is not 1 to 16 letters and digits, or if there is no extension and name
-// contains a dot.
+// FileName returns the file name for a database's replicas: the database's name followed by the extension of
+// path. An extension that is not 1 to 16 letters and digits is replaced by ".db". If path has no extension,
+// ".db" is added only if the database's name contains a dot.
 func FileName(name, path string) string {
 	switch extension := filepath.Ext(path); {
 	case fileExtension.MatchString(extension), extension == "" && !strings.Contains(name, "."):

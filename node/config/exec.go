@@ -25,7 +25,7 @@ func (c Config) HealthURL() string {
 	return c.ExecHealth
 }
 
-// validateExecHealth rejects a health check that does not resolve to an HTTP URL.
+// validateExecHealth rejects a health check that does not resolve to an http:// URL.
 func (c Config) validateExecHealth() error {
 	if c.ExecHealth == "" {
 		return nil

@@ -15,12 +15,13 @@ const (
 // LSNODE_PRIMARY_HTTP.
 type Hooks struct {
 	OnPromote string // runs once all databases are writable; default none
-	// OnDemote runs after this node has stopped being primary and its databases are read-only. If the node was
-	// killed, it runs at the next start. Default none.
+	// OnDemote runs after this node has stopped being primary and its databases are read-only. If the node is
+	// killed while it is primary, the command runs at the next start. Default none.
 	OnDemote        string
 	OnPrimaryChange string        // runs on every node when it learns of a new primary; default none
 	Timeout         time.Duration // a command is killed after this time; default 30 s
-	// Failure selects what happens if OnPromote fails: "ignore" (the default), or "stepdown", which transfers
-	// the primary role if another node can take it.
+	// Failure selects what happens if OnPromote fails: "ignore" (the default) or "stepdown". With "stepdown",
+	// the node tries to hand the primary role to another node, unless it did so for the same reason in the last
+	// 10 minutes.
 	Failure string
 }

@@ -147,8 +147,8 @@ func FileIdentity(path string) string {
 // maxLinks limits the recursion through links and directories in realPath, because links may form a cycle.
 const maxLinks = 64
 
-// realPath resolves the symbolic links in path, even if the path or a link's target does not exist. left is
-// the remaining recursion depth.
+// realPath resolves the symbolic links in path, even if the path or a link's target does not exist. The left
+// argument limits the depth of recursion.
 func realPath(path string, left int) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real

@@ -58,8 +58,8 @@ func TestOneFileTwiceAsBefore(t *testing.T) {
 	}
 }
 
-// A database path in a missing directory is an error, except for a replica, whose directory is created
-// automatically.
+// A database path in a missing directory is an error, unless the node has peers. The path may then be that of a
+// replica, whose directory is created automatically.
 func TestMissingFolders(t *testing.T) {
 	dir := t.TempDir()
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "file"), nil, 0o600))

@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// changeable lists the Config fields that may change without a restart: either a reload applies them, or
-// they no longer matter once the node is running.
+// changeable lists the Config fields that [NeedRestart] ignores. A reload applies some of them. The others
+// matter only at startup, or are set by the program rather than by the user.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 
@@ -28,8 +28,8 @@ func NeedRestart(have, next Config) (names []string) {
 	return slices.Compact(names) // adjacent fields may share a flag
 }
 
-// flagNames holds the flag names of the Config fields for which flagOf cannot derive them from the field's
-// name.
+// flagNames maps Config fields to their flag names, for the cases in which flagOf cannot derive the flag from
+// the field's name.
 var flagNames = map[string]string{
 	"Hooks":             "on-promote, on-demote, on-primary-change, hook-timeout or hook-failure",
 	"Proxies":           "proxy",

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// NeedRestart reports a changed string, boolean, number or slice field under its flag name, unless the
-// field is listed in changeable.
+// NeedRestart reports a changed string, boolean, number or slice field of Config under its flag name. The
+// exceptions are the fields in the changeable list, which need no restart.
 func TestFixed(t *testing.T) {
 	var have Config
 	for i := range reflect.TypeFor[Config]().NumField() {

@@ -43,13 +43,13 @@ func tenantPath(name string) string {
 	return filepath.Join(parts...)
 }
 
-// DatabaseFile reports whether a file in the watched directory counts as a database, judging by its name.
+// DatabaseFile reports whether a file in Config.DBDir counts as a database, judging by its name.
 func DatabaseFile(name string) bool {
 	return slices.Contains([]string{".db", ".sqlite", ".sqlite3"}, filepath.Ext(name)) && !strings.HasPrefix(name, ".")
 }
 
-// watchedName returns the database name under which a scan of DBDir would register file, or "" if the scan
-// would not find the file.
+// watchedName returns the database name that a file gets from its location in DBDir. It returns "" if the file
+// is not named like a database, is outside DBDir, or is in a subdirectory while DBDirNested is off.
 func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
@@ -71,7 +71,8 @@ func (c Config) Takes(name string) bool {
 	return len(c.Take) == 0 || walstream.NameFits(name, c.Take)
 }
 
-// Taken returns those database names for which [Config.Takes] is true.
+// Taken returns the given database names that this node replicates: those that match a pattern in Config.Take,
+// or all of them if there are no patterns.
 func (c Config) Taken(names []string) []string {
 	if len(c.Take) == 0 {
 		return names

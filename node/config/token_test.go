@@ -17,7 +17,7 @@ func TestEnsureToken(t *testing.T) {
 	if made, err := node.EnsureToken(path); err != nil || !made {
 		t.Fatalf("first: %t, %v", made, err)
 	}
-	// also checks the file mode, because LoadToken rejects one that is too permissive
+	// Loading the token also checks the file mode, because LoadToken rejects a world-accessible file.
 	first, err := secure.LoadToken(path)
 	if err != nil {
 		t.Fatal(err)

@@ -7,10 +7,10 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a
-// witness (a voter that stores no databases). For a witness, it also clears the archive, NATS and guard
-// settings and disables audits. A witness can therefore be given the same archive and NATS settings as the
-// other hosts.
+// SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a witness
+// (a voter that stores no databases). For a witness, it clears the archive's URLs and keys and the NATS and
+// guard settings, and disables audits. A witness can therefore be given the same archive URLs, keys and NATS
+// settings as the other hosts.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
 	if err != nil {

@@ -11,7 +11,8 @@ type Type string
 
 // The types of events.
 const (
-	// Started means that the node's process has started, and Stopped that it is shutting down cleanly.
+	// Started means that the node has started. Stopped means that it is shutting down, on request or after an
+	// error. A crash leaves no Stopped event.
 	Started Type = "started"
 	Stopped Type = "stopped"
 	// Role means that this node's role changed from Was to Role. Reason explains why.
@@ -21,12 +22,13 @@ const (
 	// Member means that the node named Member joined, left, died, came back, or gained or lost its vote. Change
 	// says which.
 	Member Type = "member"
-	// Database means that a database was added to or removed from the cluster, or that its state on this node
-	// changed from Was to State. Change says which.
+	// Database is the type of an event about one database. Either the database was added to or removed from the
+	// cluster, or its state on this node changed. Event.Change says which. For a state change, Event.Was holds
+	// the old state and Event.State the new one.
 	Database Type = "database"
-	// Commit means that local readers now see a database's commits up to TXID. The Commits field counts the
-	// commits since the previous Commit event, if there was one since the node started. The Tables field lists
-	// the tables that those commits may have touched.
+	// Commit means that local readers now see a database's commits up to Event.TXID. Event.Commits counts the
+	// commits since the database's previous Commit event, and is zero in the first one after the node starts.
+	// Event.Tables lists the tables that those commits may have touched.
 	Commit Type = "commit"
 	// Fence means that a local database was fenced (made read-only) or unfenced. Change says which.
 	Fence Type = "fence"
@@ -37,8 +39,8 @@ const (
 	// Archive means that the archive's state changed, a snapshot was written, or a test restore succeeded or
 	// found damage.
 	Archive Type = "archive"
-	// Quarantine means that local commits which the rest of the cluster lacks were set aside in quarantine.
-	// Commits is their number.
+	// Quarantine means that local commits which the rest of the cluster lacks were saved in the quarantine
+	// directory. Event.Commits is their number, or a lower bound if the exact number is unknown.
 	Quarantine Type = "quarantine"
 	// Repair means that a replica was found damaged, or that its page-by-page repair started, finished or
 	// failed. Change says which.
@@ -66,8 +68,9 @@ const (
 	ChangeRemoved  = "removed"
 	ChangeOpened   = "opened" // a database was unfenced (made writable)
 	ChangeClosed   = "closed" // a database was fenced (made read-only)
-	ChangeFenced   = "fenced" // the guard fenced the databases
-	// the guard fenced the databases too late: another node may already have been accepting writes
+	ChangeFenced   = "fenced" // the guard (the node's watchdog process) made the databases read-only
+	// ChangeLate means that the guard (the node's watchdog process) made the databases read-only too late.
+	// Another node may already have been accepting writes.
 	ChangeLate     = "late"
 	ChangeState    = "state"
 	ChangeSnapshot = "snapshot"
@@ -95,7 +98,7 @@ type Event struct {
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 	TXID     string `json:"txid,omitempty"`     // transaction ID, 16 hex digits
-	Bookmark string `json:"bookmark,omitempty"` // bookmark for TXID
+	Bookmark string `json:"bookmark,omitempty"` // string that identifies the commit TXID, so that a client can wait for it
 	Commits  uint64 `json:"commits,omitempty"`
 	Tables   Tables `json:"tables,omitempty"` // tables that the commits may have touched
 	Pages    int    `json:"pages,omitempty"`

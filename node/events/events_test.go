@@ -51,7 +51,7 @@ func TestSince(t *testing.T) {
 	}{
 		{0, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
 		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},  // role event 2 was evicted
-		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false}, // evicting commit event 3 is not a gap
+		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false}, // commit event 3 was evicted, but missed commit events do not count as a gap
 		{6, "7 commit c3\n8 role r3\n", false},
 		{8, "", false},
 		{9, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true}, // an ID that this log has not assigned
@@ -145,7 +145,8 @@ func TestFileStaysSmall(t *testing.T) {
 	}
 }
 
-// failingStorage blocks in reserve until hangs is closed, and then fails.
+// failingStorage simulates a bad disk. Its reserve method blocks until the hangs channel is closed, and then
+// fails.
 type failingStorage struct {
 	storage
 	hangs chan struct{}
@@ -288,8 +289,8 @@ func FuzzFile(f *testing.F) {
 	})
 }
 
-// A file with a newer version is rejected and left unchanged, because its reserved IDs are unknown. A file
-// without a version is accepted.
+// An events file with a newer format version is rejected and left unchanged, because Open cannot tell which
+// event IDs have already been used. A file without a version is accepted.
 func TestFileOfLaterVersion(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.jsonl")
 	later := `{"version":2,"spans":[[1,4096]]}` + "\n"

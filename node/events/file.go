@@ -32,10 +32,12 @@ type reservation struct {
 // file is DATA-DIR/events.jsonl. Each line is JSON: either an event, or a reservation of a range of event
 // IDs. IDs are reserved durably well before they are assigned, so that they are not reused after a crash.
 type file struct {
-	path     string
-	f        *os.File
-	reserved uint64 // highest ID that may be assigned
-	lines    int    // number of lines in the file
+	path string
+	f    *os.File
+	// reserved is the highest event ID that the file records as possibly assigned. After a restart, IDs
+	// continue above it, so that they are not reused.
+	reserved uint64
+	lines    int // number of lines in the file
 }
 
 // load returns the events in a file and the highest ID that may have been assigned. It skips invalid lines,
@@ -78,7 +80,7 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 		}
 		var r reservation
 		if json.Unmarshal(line, &r) == nil && r.Reserved != 0 {
-			if r.Reserved < 1<<62 { // a larger value is corrupt and would exhaust the IDs
+			if r.Reserved < 1<<62 { // ignore a larger value, which is corrupt and would exhaust the event IDs
 				reserved = max(reserved, r.Reserved)
 			}
 			continue
@@ -89,8 +91,8 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	}
 }
 
-// rewrite atomically and durably replaces the file with one that holds the current reservation and the
-// given events.
+// rewrite atomically and durably replaces the file. The new file holds a line with the highest reserved event
+// ID, followed by the given events.
 func (f *file) rewrite(events []Event) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")
 	if err != nil {
@@ -126,8 +128,8 @@ func (f *file) rewrite(events []Event) (err error) {
 	return durable.SyncDir(filepath.Dir(f.path))
 }
 
-// reserve ensures that the file durably records id as possibly assigned, so that it is not reused after a
-// restart. If the file does not do so yet, reserve records all IDs up to id+idBlock and fsyncs it.
+// reserve durably records that event IDs up to id may have been assigned, so that they are not reused after a
+// restart. If the file does not cover id yet, reserve records all IDs up to id+idBlock and fsyncs the file.
 func (f *file) reserve(id uint64) error {
 	if id <= f.reserved {
 		return nil

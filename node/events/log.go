@@ -19,7 +19,7 @@ type Options struct {
 	Logger  *slog.Logger // receives errors from writing the file; default: discard them
 }
 
-// Log holds the recent events of one node. A nil *Log discards all events. It is safe for concurrent use.
+// Log holds the recent events of one node. Add does nothing on a nil *Log. A Log is safe for concurrent use.
 type Log struct {
 	options     Options
 	writer      *writer // nil if there is no file
@@ -33,8 +33,8 @@ type Log struct {
 }
 
 // Open returns a log that contains the events stored in o.Path. Commit events are never stored. Open skips
-// corrupt lines, so that a damaged file does not prevent the node from starting. It fails if the file
-// cannot be read or rewritten, or was written by a newer version.
+// corrupt lines, so that a damaged file does not prevent the node from starting. It fails if the file cannot be
+// read or rewritten, or has a newer format version.
 func Open(o Options) (*Log, error) {
 	o.Notable = cmp.Or(o.Notable, 2048)
 	o.Commits = cmp.Or(o.Commits, 1024)
@@ -109,8 +109,9 @@ func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) 
 	return merge(l.notable.since(id), l.commits.since(id)), gap, l.more.Next()
 }
 
-// Newest returns the ID to pass to [Log.Since] to get only future events. After a restart it can be higher
-// than the ID of any event, because reserved IDs are skipped. It is zero for a new log.
+// Newest returns the ID to pass to [Log.Since] to get only future events. It is zero for a new log. After a
+// restart it can be higher than the ID of any event, because the log skips every ID that the previous run may
+// have used.
 func (l *Log) Newest() uint64 {
 	if l == nil {
 		return 0

@@ -17,8 +17,8 @@ type subscribers struct {
 	lastLeft time.Time // when a subscriber last left; guarded by mu
 }
 
-// reconnectGrace is how long a subscriber still counts after leaving, because a disconnected reader usually
-// reconnects.
+// reconnectGrace is how long [Log.Attended] still reports a subscriber after the last one has left. A
+// disconnected reader usually reconnects.
 const reconnectGrace = time.Minute
 
 // Attend registers a subscriber to commit events. The returned function unsubscribes.

@@ -14,7 +14,8 @@ type Tables string
 // AnyTable means that any table may have been touched.
 const AnyTable Tables = `["*"]`
 
-// maxTables is the size limit in bytes for an encoded list. A longer list is replaced by AnyTable.
+// maxTables is the size limit in bytes for a JSON-encoded list of table names. A longer list is replaced by
+// AnyTable, which matches every table.
 const maxTables = 8 << 10
 
 // TablesOf encodes names as Tables. It returns AnyTable if the list is too long.

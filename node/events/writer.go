@@ -9,13 +9,14 @@ import (
 
 // storage persists events across restarts. Only the writer's goroutine uses it.
 type storage interface {
-	// reserve durably records that IDs up to id may be assigned, so that they are not reused after a restart.
+	// reserve durably records that event IDs up to id may be assigned, so that they are not reused after a
+	// restart.
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
 	// rewrite durably replaces all stored events with the given ones.
 	rewrite(events []Event) error
-	// length returns the number of stored events and reservations.
+	// length returns the number of stored lines. Each line is an event or a record of reserved event IDs.
 	length() int
 	close() error
 }
@@ -34,7 +35,7 @@ type writer struct {
 
 	mu      sync.Mutex
 	pending []Event       // guarded by mu
-	newest  uint64        // newest ID assigned; guarded by mu
+	newest  uint64        // ID of the newest event, which may be a commit event; guarded by mu
 	closed  bool          // guarded by mu
 	wake    chan struct{} // signaled when there is work; buffered
 }
@@ -46,8 +47,8 @@ func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.
 	return w
 }
 
-// enqueue queues an event for writing. Commit events are not stored, so for them it records only the ID.
-// The caller holds the log's lock, so events arrive in ID order.
+// enqueue queues an event for writing. Commit events are not stored, so for them enqueue only updates the
+// newest event ID. The caller holds the log's lock, so events arrive in ID order.
 func (w *writer) enqueue(e Event) {
 	if w == nil {
 		return
@@ -92,8 +93,9 @@ func (w *writer) run() {
 	}
 }
 
-// write stores events. It first reserves event IDs on disk up to at least idBlock/2 beyond newest. The
-// reservation must stay ahead, because Log.Add assigns IDs without waiting for the disk.
+// write stores events. First it makes sure that the next idBlock/2 event IDs after the newest one are reserved
+// on disk, so that a restart does not reuse them. IDs must be reserved in advance, because Log.Add assigns them
+// without waiting for the disk.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.storage.reserve(newest + idBlock/2); err != nil {
 		return err

@@ -23,18 +23,18 @@ import (
 
 // Node is the part of the node that a [Server] uses. It must be safe for concurrent use.
 type Node interface {
-	// Status returns the node's status. Archived blocks until the archive has the database's commits, and Wait
-	// blocks until local readers see pos.
+	// Status returns the node's status. The next two methods block: Archived until the archive has the
+	// database's commits, and Wait until local readers see the given position.
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm blocks until the recent local commits are durable on a quorum, and returns a bookmark that covers
-	// them. The parameter begun is the [dbfile.Clock] time at which the earliest of those commits started.
-	// Confirm retries transient failures until ctx is canceled. After an error the commits may or may not
-	// survive a failover.
+	// Confirm blocks until the local commits made before the call are durable on a quorum, and returns a
+	// bookmark that covers them. The begun argument is the [dbfile.Clock] time at which the caller's earliest
+	// unconfirmed commit started. Confirm retries transient failures until ctx is canceled. After an error the
+	// commits may or may not survive a failover.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
-	// Committed returns a local position that includes every commit made before the call. It fails if the
-	// database is unknown or, on the primary, if its commits cannot be captured.
+	// Committed returns a position that includes every commit that was visible on this node before the call. It
+	// fails if the database is unknown or, on the primary, if its latest commits cannot be read from the WAL.
 	Committed(ctx context.Context, db string) (walstream.Position, error)
 	// SQL runs a client's SQL request on the local replica or on the primary.
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
@@ -49,8 +49,9 @@ const (
 	suffix = "-lsnode"
 	// maxLine limits a request or response line. It must match LINE_MAX_BYTES in node.h.
 	maxLine = 1024
-	// maxConnections limits concurrent application connections per node, so that they cannot use up the file
-	// descriptors that the transaction log needs.
+	// maxConnections limits how many application connections a node serves concurrently, to leave file
+	// descriptors for the transaction log. Any further connection gets an error for its first request and is
+	// then closed.
 	maxConnections = 2048
 	// ioTimeout is how long a client may take to read a response or to send an exec payload.
 	ioTimeout = 10 * time.Second
@@ -61,7 +62,8 @@ const (
 // SocketPath returns the path of the socket for a database file.
 func SocketPath(database string) string { return database + suffix }
 
-// Server serves the extension's requests for one database. Call Serve at most once.
+// Server handles requests from lsnode.so, the SQLite extension that applications load, for one database. Call
+// Serve at most once.
 type Server struct {
 	node     Node
 	database string
@@ -70,7 +72,7 @@ type Server struct {
 	listener *net.UnixListener
 }
 
-// ConnLimiter limits the total number of connections to a node's servers.
+// ConnLimiter limits how many application connections a node's [Server] instances serve in total.
 type ConnLimiter struct{ slots chan struct{} }
 
 // NewConnLimiter returns a limiter that admits maxConnections connections.
