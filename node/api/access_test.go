@@ -64,16 +64,16 @@ func serveWithAuth(s *Server, method, target, authorization string) *httptest.Re
 	return w
 }
 
-// publicPaths are the endpoints that never need a token. docs/http.md lists them for users. Adding a path
-// here declares it public.
+// publicPaths are the endpoints that never need a token, not counting the SQL routes, which these tests do not
+// enable. docs/http.md lists them for users. Adding a path here declares it public.
 var publicPaths = []string{"/livez", "/readyz", "/primary", "/replica", "/{$}", "/web/{file}"}
 
 // readPaths are the endpoints that accept a read token, and need no token if no read tokens are set.
 var readPaths = []string{"/metrics", "/v1/status", "/v1/events", "/v1/history", "/v1/overview", "/v1/databases/{name}/wait", "/v1/databases/{name}/sync"}
 
-// Each protected route is called without a token, with wrong tokens and with each kind of valid token. A
-// route that is not listed in publicPaths or readPaths must change nothing unless it gets an admin token or
-// the cluster token.
+// Every protected endpoint requires a sufficient token. The test calls each route, except the SQL routes,
+// without a token, with wrong tokens and with each kind of valid token. A route outside publicPaths and
+// readPaths must change nothing unless it gets an admin token or the cluster token.
 func TestEveryEndpointIsGuarded(t *testing.T) {
 	b := &fakeBackend{}
 	closed := guardedServer(t, b, Tokens{Admin: []string{adminToken, oldAdmin}, Read: []string{readToken}})
@@ -141,8 +141,9 @@ func TestEveryEndpointIsGuarded(t *testing.T) {
 	}
 }
 
-// A cross-site page can make a browser submit a form with cookies or saved passwords, but cannot set
-// arbitrary headers. Such requests must change nothing, and CORS preflight requests must be rejected.
+// Cross-site request forgery must change nothing. A foreign page can make a browser submit a form with cookies
+// or saved passwords, but cannot set arbitrary headers. The server must reject such forms, and CORS preflight
+// requests too.
 func TestForeignForm(t *testing.T) {
 	b := &fakeBackend{}
 	s := guardedServer(t, b, Tokens{Admin: []string{adminToken}, Read: []string{readToken}})

@@ -104,7 +104,8 @@ func (a *authority) server(name string, hosts ...string) Files {
 	return Files{Cert: cert, Key: key}
 }
 
-// tlsServer is a TLS server that records its endpoint in a data directory, as a node does.
+// tlsServer is an HTTPS API server that records its address and public key hash in a data directory, as a node
+// does.
 type tlsServer struct {
 	dataDir string
 	address string
@@ -180,7 +181,8 @@ func TestTLS(t *testing.T) {
 	checkError(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
 	checkError(t, "local, another name", elsewhere.local(t), "")
 
-	// Simulate another server on the recorded port, with a certificate from the same CA.
+	// Simulate an impostor: the address in the data directory leads to another server, whose certificate comes
+	// from the same CA.
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
@@ -241,8 +243,8 @@ func TestCertificateIsRenewed(t *testing.T) {
 	checkError(t, "reloaded", s.remote(t, first.file, "", ""), "")
 }
 
-// If client CAs are configured, a client needs either a certificate signed by one of them or the local
-// certificate from the data directory.
+// If client CAs are configured, a client needs a certificate signed by one of them. Clients on the node's host
+// may instead use the certificate that the node created in its data directory.
 func TestClientCertificates(t *testing.T) {
 	ca, clients, other := newAuthority(t, "ca"), newAuthority(t, "clients"), newAuthority(t, "other")
 	dir := t.TempDir()
@@ -265,7 +267,8 @@ func TestClientCertificates(t *testing.T) {
 	checkError(t, "another authority's", client(other, "bad", x509.ExtKeyUsageClientAuth, soon), refused)
 	checkError(t, "a server's", client(clients, "server", x509.ExtKeyUsageServerAuth, soon), refused)
 	checkError(t, "expired", client(clients, "old", x509.ExtKeyUsageClientAuth, time.Now().Add(-time.Minute)), refused)
-	// A local certificate with the same name is rejected if the running node did not create it.
+	// Replace the client certificate in the data directory with a new one. The running server must reject it,
+	// because it trusts only the certificate that it was started with.
 	if _, err := MakeLocalCertificate(dir); err != nil {
 		t.Fatal(err)
 	}
@@ -328,8 +331,8 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
-// A local client sends the cluster token for reads only if the data directory says that reading requires a
-// token.
+// A local client does not send the cluster token with a status request unless that is necessary. It sends the
+// token only if the node's endpoint file records that reading requires one (Endpoint.Closed).
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	mustWriteFile(t, filepath.Join(dir, TokenFile), []byte(testToken))

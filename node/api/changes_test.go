@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// fakeChanges sends an ID-only event, a change that echoes its arguments, and a large transaction event.
+// fakeChanges is a source of row changes for the database "app". It sends an event with only an ID, a change
+// that echoes the request's arguments, and a large transaction event.
 type fakeChanges struct{}
 
 func (fakeChanges) Changes(_ context.Context, db, since string, tables []string, send func(Change) error) error {

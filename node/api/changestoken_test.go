@@ -45,7 +45,7 @@ func TestChangesToken(t *testing.T) {
 		if e.auth == needNothing && !strings.Contains(e.path, "pipeline") && !strings.Contains(e.path, "cursor") {
 			continue
 		}
-		if strings.HasPrefix(e.path, "/db/v") { // These paths name no database, and only explain that.
+		if strings.HasPrefix(e.path, "/db/v") { // Skip paths that lack a database name. They respond with 404 regardless of the token.
 			continue
 		}
 		target := strings.ReplaceAll(e.path, "{name}", "app")

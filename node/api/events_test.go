@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// eventLog returns a log that retains 8 events, after adding n events to it.
+// eventLog returns an event log that holds at most 8 non-commit events, and adds n role events to it.
 func eventLog(t *testing.T, n int) *events.Log {
 	t.Helper()
 	log, err := events.Open(events.Options{Node: "n1", Notable: 8})
@@ -28,7 +28,7 @@ func eventLog(t *testing.T, n int) *events.Log {
 	return log
 }
 
-// collectEvents reads n events after since and returns a one-line summary of them.
+// collectEvents reads the n events that follow the given event ID and returns a one-line summary of them.
 func collectEvents(t *testing.T, c *Client, since int64, n int) string {
 	t.Helper()
 	var got []string

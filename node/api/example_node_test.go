@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// TestMain calls node.Guard first, as every program that embeds a node must, so that the binary can also
-// run as the node's guard process.
+// TestMain calls node.Guard first, as every program that embeds a node must. The node starts this binary again
+// as its guard, the process that makes the databases read-only if the node crashes.
 func TestMain(m *testing.M) {
 	node.Guard()
 	os.Exit(m.Run())

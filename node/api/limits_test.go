@@ -192,8 +192,8 @@ func TestMalformedRequests(t *testing.T) {
 	}
 }
 
-// A database name in a path reaches the backend as sent, apart from URL decoding. It can neither select
-// another endpoint nor inject a response header.
+// A database name in a URL path reaches the backend as sent, apart from URL decoding. A crafted name can
+// neither select another endpoint nor inject a response header.
 func TestNamesInPaths(t *testing.T) {
 	var asked string
 	b := &fakeBackend{change: func(_ context.Context, what string) error {

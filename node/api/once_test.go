@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Once sends OnceWaiting and OnceRun for the ID "run", and then blocks until the caller disconnects. For
-// any other ID it sends OnceDone immediately.
+// Once fakes the node's side of a run-once command. If req.ID is "run", it sends the steps OnceWaiting and
+// OnceRun and then blocks until the caller disconnects. For any other ID, it sends OnceDone.
 func (b *fakeBackend) Once(ctx context.Context, req Once, send func(OnceStep) error) error {
 	if err := b.do(ctx, "once "+req.ID); err != nil {
 		return err
@@ -58,7 +58,7 @@ func TestOnce(t *testing.T) {
 	}
 	<-done
 
-	// The node notices when the client that runs the command disconnects.
+	// The node must notice when the client disconnects while it is running the run-once command.
 	ctx, leave := context.WithCancel(t.Context())
 	steps = nil
 	err := client.Once(ctx, Once{ID: "run", Digest: "d"}, func(s OnceStep) error {

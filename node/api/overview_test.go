@@ -23,7 +23,7 @@ func TestHistoryJSON(t *testing.T) {
 	}
 }
 
-// The page's script relies on empty lists being encoded as [], not null.
+// The status page's script relies on empty lists being encoded as [], not null.
 func TestOverviewHasNoNulls(t *testing.T) {
 	const want = `{"status":{"cluster":"","node":"n1","id":"","role":"","epoch":0,"primary":"","nodes":[],"voters":{"may_fail":0},"databases":[],` +
 		`"archive":{"url":"","state":"off","databases":[]},"guard":{"state":"off","pid":0,"restarts":0,"error":""},"disks":[],"token":{"key_id":""}},"nodes":[],"restorable":[]}` + "\n"

@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// rotatingNode is a server whose cluster token a test can rotate. Its long-lived requests send to the
-// started channel and then block until they are cancelled.
+// rotatingNode is an API server whose cluster token a test can rotate. Its fake backend announces a blocking
+// request on the started channel, and then waits until that request is canceled.
 type rotatingNode struct {
 	*fakeBackend
 	t       *testing.T
@@ -30,7 +30,7 @@ type rotatingNode struct {
 	file    string // holds the cluster token, as in a data dir
 	token   atomic.Value
 	started chan string
-	closed  chan string // receives a description of each request that closes an SQL stream
+	closed  chan string // receives a description of each request that closes an SQL session
 }
 
 func newRotatingNode(t *testing.T, statementGrace time.Duration) *rotatingNode {
@@ -58,7 +58,8 @@ func newRotatingNode(t *testing.T, statementGrace time.Duration) *rotatingNode {
 	return n
 }
 
-// rotate replaces the cluster token in the order in which a node does: first the file, then the accepted tokens.
+// rotate replaces the cluster token. Like a real node, it first writes the token file that clients read, and
+// then makes the server accept only the new token.
 func (n *rotatingNode) rotate(token string) {
 	if err := replaceFile(n.file, []byte(token), 0o600); err != nil {
 		n.t.Error(err)
@@ -84,7 +85,7 @@ func (n *rotatingNode) next(from chan string) string {
 	}
 }
 
-// Changes sends changes continuously and ignores ctx, like a real source whose client is far behind.
+// Changes sends row changes continuously and ignores ctx, like a real source whose client is far behind.
 func (n *rotatingNode) Changes(_ context.Context, _, since string, _ []string, send func(Change) error) (err error) {
 	var id int
 	_, _ = fmt.Sscan(since, &id)

@@ -28,11 +28,13 @@ type Config struct {
 	Metrics http.Handler // serves GET /metrics; default: 404
 	// Tokens returns the valid cluster tokens, each of which grants full access. It is called concurrently, for
 	// every request that is checked. After its result changes, call [Access.Recheck]. Default: no tokens.
-	Tokens   func() []string
-	Access   *Access      // admin, read and SQL tokens; by default there are none, and reading status needs no token
-	SQL      SQL          // runs clients' SQL; if nil, the SQL endpoints respond with 404
-	TLS      *tls.Config  // must provide the server certificate; default: plain HTTP
-	MaxWaits int          // limit on concurrent waiting requests, including event streams; default 1024
+	Tokens func() []string
+	Access *Access     // admin, read and SQL tokens; by default there are none, and reading status needs no token
+	SQL    SQL         // runs clients' SQL; if nil, the SQL endpoints respond with 404
+	TLS    *tls.Config // must provide the server certificate; default: plain HTTP
+	// MaxWaits limits the concurrent long-running requests, such as syncs, waits for a commit and event
+	// streams. The default is 1024.
+	MaxWaits int
 	MaxConns int          // connection limit; default 2048 or an eighth of the open file limit, whichever is less
 	Events   *events.Log  // serves GET /v1/events; default: 404
 	Changes  Changes      // serves GET /v1/events?changes=DATABASE; default: 404
@@ -40,8 +42,9 @@ type Config struct {
 
 	// CORSOrigins lists the origins whose web pages may call the SQL endpoints; see [CheckOrigin]. Default: none.
 	CORSOrigins []string
-	// DialPrimary connects to the primary's [Server.ForwardedHandler], for clients that set [Client.Forward]. It
-	// returns [ErrIsPrimary] on the primary. If it is nil, no request is forwarded.
+	// DialPrimary connects to the primary's [Server.ForwardedHandler], so that this node can forward the
+	// requests of clients that set [Client.Forward]. It returns [ErrIsPrimary] on the primary. If DialPrimary
+	// is nil, no request is forwarded.
 	DialPrimary func(context.Context) (net.Conn, error)
 }
 
@@ -61,7 +64,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Limits on the resources that one client can hold.
+// Size limits (in bytes) and timeouts of the HTTP server.
 const (
 	maxHeader       = 16 << 10
 	maxBody         = 64 << 10 // default body limit; a route can set its own
@@ -75,7 +78,7 @@ const (
 type Server struct {
 	cfg         Config
 	readTimeout time.Duration // time limit for reading a request
-	waiting     atomic.Int64  // number of long-running requests, at most MaxWaits
+	waiting     atomic.Int64  // number of long-running requests in progress; limited by Config.MaxWaits
 
 	// statementGrace and transactionGrace are how long SQL may continue after its token is revoked. They
 	// default to the constants of the same names; tests override them.

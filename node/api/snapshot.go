@@ -11,7 +11,7 @@ type Snapshotted struct {
 	Database string `json:"database"`
 	TXID     string `json:"txid"`     // last transaction in the snapshot, 16 hex digits
 	Checksum string `json:"checksum"` // database checksum at TXID, 16 hex digits
-	Archive  string `json:"archive"`  // URL of the archive
+	Archive  string `json:"archive"`  // URL of the first archive destination that completed the snapshot
 	// Initialized lists the URLs of the empty destinations in which [Client.SnapshotToNewDisk] started a new
 	// archive.
 	Initialized []string `json:"initialized,omitempty"`
@@ -19,9 +19,9 @@ type Snapshotted struct {
 
 // NewDiskSnapshotter is a [Backend] that can start a new archive after the archive's disk was replaced.
 type NewDiskSnapshotter interface {
-	// SnapshotToNewDisk is like [Backend.Snapshot], but first archives all databases to every destination that
-	// is empty. Normally the node refuses to write to a destination that has become empty, because its disk
-	// may just be unmounted.
+	// SnapshotToNewDisk is like [Backend.Snapshot], but first starts a new archive in every archive destination
+	// that is empty. Normally the node refuses to write to a destination that has become empty, because its
+	// disk may just be unmounted.
 	SnapshotToNewDisk(ctx context.Context, db string) (Snapshotted, error)
 }
 

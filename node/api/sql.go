@@ -17,9 +17,11 @@ import (
 // SQL runs clients' statements on the local replica or on the primary.
 type SQL interface {
 	// Do runs a pipeline (a batch of requests in libSQL's Hrana protocol) and returns the response. Unless
-	// q.NoWait is set, the pipeline's commits are durable on a quorum and visible to local readers when Do
-	// returns. An error, either a [*SQLError] or one of the [Backend] errors, means that nothing was executed.
-	// If the outcome is unknown, the response says so.
+	// q.NoWait is set, it waits until the pipeline's commits are durable on a quorum. It also waits up to
+	// q.Visible for local readers to see them.
+	//
+	// A [*SQLError] means that nothing was changed. If it is unknown whether a commit took effect, the response
+	// says so.
 	Do(ctx context.Context, q SQLRequest) (SQLAnswer, error)
 }
 
@@ -28,34 +30,39 @@ type SQL interface {
 type SQLRequest struct {
 	Database string
 	Write    bool               // the client may write
-	Pipeline []byte             // JSON in the format given by Form
+	Pipeline []byte             // request body: JSON in the format given by the Form field
 	Form     hrana.Form         // wire format of the request and the response
 	Archived bool               // also wait until commits are in the archive
 	NoWait   bool               // do not wait for a quorum; commits are on at least the primary's disk
 	Seen     walstream.Position // newest position that the client has seen; zero if not given
 	Time     time.Duration      // time limit for a transaction; 0 selects the default
-	Visible  time.Duration      // how long to wait for the local replica to catch up; default 1 s
-	// Stream allows any large response, not just a cursor's, to be returned as a stream in [SQLAnswer.Rows],
-	// so that it is not held in memory.
+	// Visible is how long to wait after a commit until the local replica has applied it. The default is 1 s.
+	Visible time.Duration
+	// Stream allows any large response to be returned as a stream in [SQLAnswer.Rows], so that it is not held
+	// in memory. Without it, only dumps and responses to Hrana cursor requests are streamed.
 	Stream bool
 }
 
 // SQLAnswer is the response to an [SQLRequest].
 type SQLAnswer struct {
-	Body []byte             // JSON or newline-delimited JSON
-	Rows io.ReadCloser      // set instead of Body for a cursor, or a large response if Stream was set; the caller must close it
-	At   walstream.Position // database position that the response reflects; sent to the client as its bookmark
+	Body []byte // the whole response, unless Rows is set
+	// Rows is set instead of Body if the response is streamed; see [SQLRequest.Stream]. The caller must close
+	// it.
+	Rows io.ReadCloser
+	// At is the database position that the response reflects, or zero if unknown. The client receives it as its
+	// bookmark.
+	At walstream.Position
 
 	// Continued is the baton that the request used up, if any. A baton is the single-use handle with which a
 	// client of the Hrana protocol continues its session.
 	Continued string
-	// Open is set if the request left a transaction open. It is the handle (baton) with which the client
-	// continues that transaction.
+	// Open is the handle (Hrana baton) with which the client continues a transaction that the request left
+	// open. It is empty if no transaction is open, and for a streamed cursor response.
 	Open    string
-	OpenFor time.Duration // maximum idle time of the open transaction
+	OpenFor time.Duration // upper bound on how long the open transaction may stay idle
 }
 
-// SQLError means that an SQL request was rejected before any statement ran. Code is a machine-readable
+// SQLError is the failure of an SQL request, with the HTTP status to respond with. Code is a machine-readable
 // reason.
 type SQLError struct {
 	Status        int // HTTP status code
@@ -78,7 +85,8 @@ const (
 	sqlTimeout = 30 * time.Second // time limit for reading a request and for each write of the response
 )
 
-// serveSQL serves a pipeline or a cursor.
+// serveSQL serves a request in libSQL's Hrana protocol: a pipeline (a batch of SQL requests) or a cursor (a
+// batch whose results are sent row by row).
 func (s *Server) serveSQL(w http.ResponseWriter, r *http.Request, form hrana.Form) {
 	q, valid, err := s.readSQL(w, r, form)
 	if err != nil {
@@ -192,8 +200,8 @@ func (q *SQLRequest) parseHeaders(h http.Header) (err error) {
 	return nil
 }
 
-// writeSQLError sends the error response for an SQL request that was not executed. It puts the text in both
-// "error" and "message", because clients differ in which field they display.
+// writeSQLError sends the error response for a failed SQL request. It puts the text in both "error" and
+// "message", because clients differ in which field they display.
 func writeSQLError(w http.ResponseWriter, err error) {
 	e := new(SQLError)
 	if !errors.As(err, &e) {

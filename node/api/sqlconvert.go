@@ -15,20 +15,21 @@ import (
 
 // This file and sqlstatements.go serve libSQL's older, stateless HTTP protocols. The receiving node converts
 // each request to a pipeline, the format of the current protocol, and converts the response back. The primary
-// only sees pipelines, so this also works while it runs an earlier version of lsnode. A response is converted
-// one row at a time, so a large one is not held in memory.
+// receives only the pipeline, so it may run an earlier lsnode version that lacks these protocols. A response is
+// converted one row at a time, so a large one is not held in memory.
 
-// converter converts the body of a request in one of libSQL's stateless protocols to a pipeline. It also
-// returns the function that converts the pipeline's response back.
+// converter converts the body of a request in one of libSQL's older, stateless protocols to a pipeline, the
+// request format of the current protocol. It also returns the function that converts the pipeline's response
+// back.
 type converter func(body []byte) (*hrana.Pipeline, responder, error)
 
-// responder reads a pipeline's response from in and writes it to out in the client's protocol. If it has
-// written nothing yet, it may return a [*SQLError] to set the HTTP status. It may ignore write errors,
+// responder translates a response from libSQL's current protocol to the older protocol that the client uses. If
+// it has written nothing yet, it may return a [*SQLError] to set the HTTP status. It may ignore write errors,
 // because out.Flush reports them later.
 type responder func(out *bufio.Writer, in jsonReader) error
 
-// serveConverted returns the handler for one of libSQL's stateless protocols. The handler converts the
-// request to a pipeline with convert, runs it, and converts the response back.
+// serveConverted returns the handler for one of libSQL's older, stateless protocols. The handler converts the
+// request to the current protocol, runs it, and converts the response back.
 func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, valid, err := s.readSQL(w, r, hrana.FormPipeline)
@@ -120,8 +121,8 @@ func convertBatch(body []byte) (*hrana.Pipeline, responder, error) {
 	return closing(hrana.Request{Type: "batch", Batch: q.Batch}), respondV1(rowDepth), nil
 }
 
-// closing returns a pipeline that runs the requests and then closes its stream, which rolls back any open
-// transaction.
+// closing returns a pipeline that runs the requests and then closes the SQL session (the Hrana stream). Closing
+// rolls back any open transaction.
 func closing(requests ...hrana.Request) *hrana.Pipeline {
 	return &hrana.Pipeline{Requests: append(requests, hrana.Request{Type: "close"})}
 }
@@ -155,8 +156,8 @@ func respondV1(rowDepth int) responder {
 	}
 }
 
-// statusOfCode returns the HTTP status for a failed Hrana 1 request. Status 503 invites a retry, so only
-// requests that had no effect get it.
+// statusOfCode returns the HTTP status for an error code in version 1 of the Hrana protocol. Status 503 invites
+// a retry, so only requests that had no effect get it.
 func statusOfCode(code string) int {
 	switch code {
 	case hrana.OutcomeUnknown:

@@ -11,14 +11,14 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// The first line and the end of a complete dump, as package node/internal/sql/dump writes them.
+// The first line and the last line of a complete SQL dump, as package node/internal/sql/dump writes them.
 const (
 	dumpStart = "PRAGMA foreign_keys=OFF;\n"
 	dumpEnd   = "\nCOMMIT;\n"
 )
 
-// serveDump serves GET …/dump, which streams a database as SQL text. The SQL worker produces the text. If
-// the dump fails midway, the response is aborted.
+// serveDump serves GET …/dump, which streams a database as SQL text. If the dump fails midway, the response is
+// aborted.
 func (s *Server) serveDump(w http.ResponseWriter, r *http.Request) {
 	q, valid, err := s.readSQL(w, r, hrana.FormDump)
 	if err != nil {
@@ -61,8 +61,8 @@ func (d *completeDump) Read(p []byte) (int, error) {
 	d.tail = d.tail[max(0, len(d.tail)-len(dumpEnd)):]
 	if err == io.EOF && !bytes.Equal(d.tail, []byte(dumpEnd)) {
 		if n > 0 {
-			// Return the last bytes first: they hold an SQL comment that explains the failure. The next Read returns the
-			// error.
+			// Return the last bytes first, because they may hold an SQL comment that explains the failure. The
+			// next Read returns the error.
 			return n, nil
 		}
 		err = errors.New("the dump is incomplete")

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Grace periods for SQL that is in progress when its token is revoked. Without them, a token rotation could
-// fail the commit of a client that already has the new token. They equal the default time limits of a write
-// transaction.
+// Grace periods for SQL that is in progress when its token is revoked. A client may have started a write just
+// before a token rotation, and these periods let that write finish. They equal the default total and idle time
+// limits of a write transaction.
 const (
 	// statementGrace is how long an SQL request may keep running after its token was revoked.
 	statementGrace = 10 * time.Second
@@ -23,9 +23,9 @@ const (
 // rollbackTimeout limits the internal request that rolls back a transaction whose token was revoked.
 const rollbackTimeout = 30 * time.Second
 
-// doSQL runs an SQL request. If the request's token is revoked meanwhile, doSQL interrupts the request
-// after statementGrace. Streamed result rows can be read until the caller calls done or the token is
-// revoked.
+// doSQL runs an SQL request. If the request's token is revoked meanwhile, doSQL interrupts the request after
+// statementGrace. Streamed result rows can be read until the caller calls the returned done function or the
+// token is revoked.
 func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ SQLAnswer, done func(), _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := s.cfg.Access.watch(valid, func() { time.AfterFunc(s.statementGrace, func() { cancel(ErrRevoked) }) })
@@ -38,7 +38,8 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	if resp.Rows == nil {
 		return resp, func() { cancel(nil) }, err
 	}
-	// Streaming result rows commits nothing, so stop it without a grace period if the token is revoked.
+	// The streaming of result rows commits nothing, so it needs no grace period. Stop it as soon as the token
+	// is revoked.
 	release = s.cfg.Access.watch(valid, func() { cancel(ErrRevoked) })
 	resp.Rows = cancellableRows{resp.Rows, ctx}
 	return resp, func() {
@@ -55,7 +56,8 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 // is stale and the rollback has no effect.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	// The SQL worker process accepts a baton only with the Database and Write values of the original request.
+	// Retain Database and Write for the rollback request. The process that runs the SQL finds an open
+	// transaction only if both match the request that opened it.
 	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })
@@ -78,8 +80,8 @@ func (s *Server) forgetTransaction(baton string) {
 	}
 }
 
-// rollBack rolls back an open transaction by closing its Hrana stream, which baton identifies. It logs a
-// failure.
+// rollBack rolls back an open SQL transaction by closing the client's session (its Hrana stream). baton is the
+// session's handle. If the request fails, rollBack logs a warning.
 func (s *Server) rollBack(q SQLRequest, baton string) {
 	s.forgetTransaction(baton)
 	ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)

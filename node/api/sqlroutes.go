@@ -8,11 +8,12 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients are
-// configured with a base URL, such as http://HOST/db/NAME/, and append a path such as v2/pipeline
-// themselves. Each path is also served at the root, for tokens that grant access to only one database.
+// sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients are configured
+// with a base URL, such as http://HOST/db/NAME/, and append a path such as v2/pipeline themselves. These paths
+// are also served at the root, for tokens that grant access to only one database.
 //
-// The handlers check the token themselves, because a token may be limited to some databases.
+// The handlers that access a database check the token themselves, because a token may be limited to some
+// databases.
 func (s *Server) sqlRoutes() (all []route) {
 	if s.cfg.SQL == nil {
 		return nil

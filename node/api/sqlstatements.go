@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// convertStatements converts a request in libSQL's oldest protocol, {"statements": […]}, to a batch that
-// stops at the first error. Closing the stream then rolls back the transaction, if one is open.
+// convertStatements converts a request in libSQL's oldest protocol, {"statements": […]}, to a batch that stops
+// at the first error. If the batch leaves a transaction open, that transaction is rolled back.
 func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 	decoded, err := hrana.FormStatements.Read(body)
 	if err != nil {
@@ -34,10 +34,10 @@ func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 	return closing(hrana.Request{Type: "batch", Batch: batch}, hrana.Request{Type: "get_autocommit"}), respond, nil
 }
 
-// statementsResponse converts the response to a pipeline from convertStatements. The client receives an
-// array with one element per statement: {"results": …} for each that succeeded, {"error": …} for the one
-// that failed, and null for each that was skipped. If the statements succeed but leave a transaction open,
-// one more error reports its rollback.
+// statementsResponse builds the response for libSQL's oldest protocol; see convertStatements. The client
+// receives an array with one element per statement: {"results": …} for each that succeeded, {"error": …} for
+// the one that failed, and null for each that was skipped. If the statements succeed but leave a transaction
+// open, an extra error element reports the rollback.
 type statementsResponse struct {
 	in    jsonReader
 	out   *bufio.Writer
@@ -45,7 +45,7 @@ type statementsResponse struct {
 
 	written    int          // number of array elements written
 	stepError  *hrana.Error // error of the statement that failed
-	batchError *hrana.Error // error of the whole request, such as an unknown outcome
+	batchError *hrana.Error // error of the whole request, for example that it is unknown whether its commit took effect
 	autocommit bool         // no transaction was open after the last statement
 }
 
@@ -111,9 +111,9 @@ func (c *statementsResponse) batchField(key string) error {
 	return c.in.skip()
 }
 
-// stepResult converts the result of one statement. It writes nothing for a statement that failed or was
-// skipped. Those statements come after all successful ones, so the convert method can append their elements
-// at the end.
+// stepResult writes the result of one successful statement to the response array. It writes nothing for a
+// statement that failed or was skipped. Such statements follow all successful ones, so the convert method adds
+// their error or null entries at the end of the array.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

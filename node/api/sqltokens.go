@@ -183,7 +183,7 @@ func (s *Server) authorizeSQL(r *http.Request, q *SQLRequest) (valid func() bool
 	q.Database, q.Write = database, write && r.Header.Get(headerReadOnly) == ""
 	writes := q.Write
 	return func() bool {
-		// If no token has changed since the request was authorized, it is still valid.
+		// The request remains authorized if no token has changed since the first check.
 		if s.cfg.Access.rechecks.Load() == rechecks {
 			return true
 		}

@@ -5,14 +5,16 @@ import "cmp"
 // Role is a node's role in its cluster.
 type Role string
 
-// The roles. RolePrimary means that applications may write on the node at this
-// instant: it holds the lease and its databases are open for writing.
+// The roles of a node. RolePrimary means that applications may write on the node: it holds the lease and its
+// databases are open for writing.
 const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
-	RoleCandidate Role = "candidate" // elected, but not yet writable
-	RoleFenced    Role = "fenced"    // knows no primary and is read-only; also shown for another member that is not alive
-	RoleWitness   Role = "witness"   // votes but stores no databases
+	RoleCandidate Role = "candidate" // about to become primary, but not yet writable
+	// RoleFenced means that the node is read-only and follows no primary. Status also shows it for another
+	// member if that member is not alive or no primary is known.
+	RoleFenced  Role = "fenced"
+	RoleWitness Role = "witness" // votes but stores no databases
 )
 
 // State is the replication state of one database on a node.
@@ -22,7 +24,7 @@ type State string
 const (
 	StatePrimary    State = "primary"     // writable on this node, which captures its commits for replication
 	StateStreaming  State = "streaming"   // applying the primary's live transactions
-	StateCatchingUp State = "catching-up" // fetching missed transactions from a log
+	StateCatchingUp State = "catching-up" // fetching the transactions that it has missed
 	StateSeeding    State = "seeding"     // receiving its initial content
 	StateRepairing  State = "repairing"   // receiving the pages in which the replica differs from the primary's database
 	StateFenced     State = "fenced"      // read-only, and not receiving data, for example because no primary is known
@@ -30,8 +32,8 @@ const (
 	StateUnmade     State = "unmade"      // no application has created it yet
 )
 
-// Replicated reports whether the database is being replicated, or is expected to be without manual
-// intervention. It is false only for StateRefused and StateUnmade.
+// Replicated reports whether the database takes part in replication, even if it is temporarily not receiving
+// data. It is false only for StateRefused and StateUnmade.
 func (s State) Replicated() bool { return s != StateRefused && s != StateUnmade }
 
 // Served reports whether applications can rely on the local database: it is writable on the primary, or
@@ -46,15 +48,15 @@ type Status struct {
 	ID        string     `json:"id"`      // this node's ID, created with its data directory
 	Role      Role       `json:"role"`
 	Epoch     uint64     `json:"epoch"`   // the highest epoch known to this node
-	Primary   string     `json:"primary"` // name of the primary; empty: none known
+	Primary   string     `json:"primary"` // name of the primary; empty if none is known
 	Nodes     []Node     `json:"nodes"`
 	Voters    Voters     `json:"voters"`
 	Databases []Database `json:"databases"`
 	Archive   Archive    `json:"archive"`
 	Guard     Guard      `json:"guard"`
 	Disks     []Disk     `json:"disks"` // file systems that the node writes to, each listed once
-	// Timing is the cluster's timing level, which sets the lease duration and election timeouts, and the reason
-	// for it. Older versions omit it.
+	// Timing describes the cluster's timing level, which sets the lease duration and election timeouts. Older
+	// lsnode versions omit it.
 	Timing *Timing `json:"timing,omitempty"`
 	// NATS is the status of the external NATS server. It is omitted if the embedded server is used.
 	NATS *NATS `json:"nats,omitempty"`
@@ -62,8 +64,8 @@ type Status struct {
 	Application *Application `json:"application,omitempty"`
 	// Paused is set while automatic failover is paused.
 	Paused *Pause `json:"paused,omitempty"`
-	// Awaits names the previous primary if this node could become primary but is waiting for that node, which
-	// may hold the only copy of the newest commits. It is omitted otherwise.
+	// Awaits is the name of the previous primary if this node is waiting for it before becoming primary. The
+	// previous primary may hold the only copy of the newest commits. The field is omitted otherwise.
 	Awaits string `json:"awaits,omitempty"`
 	// MissedRecovery means that "lsnode recover" rebuilt the cluster without this node, and that this node is
 	// waiting to reach the recovered host. Voters.Note then tells the operator what to do.
@@ -102,8 +104,9 @@ type Database struct {
 	// Error is the database's current error on this node, or empty. The database may still be served, for
 	// example after a failed checkpoint; see State.
 	Error string `json:"error"`
-	// Warning reports that the database file of the cluster's only voter was replaced or reverted to an older
-	// state, so commits may have been lost. It remains set until a rollback or a restart.
+	// Warning reports that commits may have been lost on a node that is the cluster's only voter. The database
+	// file was replaced, reverted to an older state, or lost its WAL. The warning remains until "lsnode
+	// rollback" or a restart.
 	Warning string `json:"warning,omitempty"`
 	// LagMS is the replication lag: the milliseconds since this node last knew that it was at the primary's
 	// position. It does not depend on synchronized clocks, and is 0 on the primary.
@@ -116,15 +119,16 @@ type Database struct {
 	SyncedTXID string `json:"synced_txid"` // highest TXID durable on a quorum; empty if unknown to this node
 	WALBytes   int64  `json:"wal_bytes"`
 	SizeBytes  int64  `json:"size_bytes"` // database size as of the last logged transaction
-	// Quarantined is how many commits of this database are kept in quarantine
-	// on this node.
+	// Quarantined is the number of this database's commits that a failover left behind and that this node has
+	// saved in its quarantine directory.
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
-	// Progress shows how far the initial copy (seeding) or a repair of the replica has got. It is omitted if
+	// Progress shows how much of the replica's initial copy (seeding) or repair is done. It is omitted if
 	// neither is running or the progress is not yet known.
 	Progress *Progress `json:"progress,omitempty"`
-	// Changes is the status of the database's change log on this node. It is omitted if the node has none.
+	// Changes is the status of the database's log of row changes on this node. It is omitted if the node has no
+	// such log.
 	Changes *ChangesList `json:"changes,omitempty"`
 }
 
@@ -148,11 +152,12 @@ func (p Progress) Percent() int {
 // GuardState is the state of a node's guard, the process that blocks writes if the node cannot.
 type GuardState string
 
-// The states of a guard.
+// The states of the guard, the helper process that makes a node's databases read-only if the node crashes or
+// hangs.
 const (
 	GuardAlive  GuardState = "alive"
 	GuardAbsent GuardState = "absent" // failed to start, or died and is being restarted
-	GuardOff    GuardState = "off"    // none is configured
+	GuardOff    GuardState = "off"    // the node runs without a guard process
 )
 
 // Guard is the status of the guard, the process that fences the node's databases if the node cannot.
@@ -161,9 +166,9 @@ type Guard struct {
 	PID      int        `json:"pid"`      // 0 if no guard is running
 	Restarts int        `json:"restarts"` // number of restarts after the guard died
 	Error    string     `json:"error"`    // why the guard is not running, if State is GuardAbsent
-	// Late counts the times that this node's guard fenced the databases so late that another node may already
-	// have been accepting writes. It covers the lifetime of the data directory. LateMS is the worst delay in
-	// milliseconds, and LateAt the time of the last occurrence (RFC 3339).
+	// Late counts the times that the guard process made this node's databases read-only too late: another node
+	// may already have been accepting writes. The count covers the lifetime of the data directory. LateMS is
+	// the worst delay in milliseconds, and LateAt is the time of the last occurrence (RFC 3339).
 	Late   int     `json:"late,omitempty"`
 	LateMS float64 `json:"late_ms,omitempty"`
 	LateAt string  `json:"late_at,omitempty"`
@@ -181,7 +186,7 @@ type Disk struct {
 
 // NATS is the status of an external NATS server that carries the primary's transactions.
 type NATS struct {
-	URL string `json:"url"` // the server's URL, without the password
+	URL string `json:"url"` // the server's URL, with any credentials hidden
 	// Error describes why this node cannot use the NATS server, and how to fix that. It is empty if everything
 	// works. While NATS is failing, followers pull commits instead of receiving them through NATS.
 	Error string `json:"error"`
@@ -222,33 +227,36 @@ type Archive struct {
 	State     ArchiveState      `json:"state"`
 	Encrypted bool              `json:"encrypted,omitempty"`
 	Databases []ArchiveDatabase `json:"databases"`
-	// Reason explains why State is unknown, or why the whole destination is failing. If there are several
-	// destinations, each entry of Places has its own Reason.
+	// Reason explains why State is unknown, or why the archive as a whole is failing. If the archive has
+	// several destinations, Reason is empty and each entry of Places has its own.
 	Reason string `json:"reason,omitempty"`
 	// Places lists the destinations if the archive has more than one. In that case URL is the first
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
 	Places []ArchivePlace `json:"places,omitempty"`
-	// Vote is the status of the archive as the third voter of a two-host cluster. It is omitted if the archive
-	// is not configured to vote and its vote would not help.
+	// Vote is the status of the archive as the third voter of a two-host cluster. It is present if the archive
+	// votes, is configured to vote, or could be configured as that third voter.
 	Vote *ArchiveVote `json:"vote,omitempty"`
 }
 
 // VoteState says whether the archive acts as the third voter of a two-host cluster.
 type VoteState string
 
-// The states of the archive voter.
+// The states of the archive voter (an object store that casts the third vote in a two-host cluster).
 const (
 	VotePossible VoteState = "possible" // the archive could vote, but is not configured to
 	VoteWaiting  VoteState = "waiting"  // the archive is configured to vote, but is not a voter yet; Error may say why
 	// VoteUnneeded means that the archive is configured to vote, but more than two hosts vote without it.
-	VoteUnneeded    VoteState = "unneeded"
-	VoteReady       VoteState = "ready"       // the archive is a voter, but is not needed while both hosts are up
-	VoteNeeded      VoteState = "needed"      // the archive is a voter, and forms the quorum together with one host
+	VoteUnneeded VoteState = "unneeded"
+	VoteReady    VoteState = "ready" // the archive is a voter, and the responding node does not currently depend on its vote
+	// VoteNeeded means that the primary relies on the archive's vote for its quorum, for example because the
+	// other host is down. Only the primary reports this state.
+	VoteNeeded      VoteState = "needed"
 	VoteUnreachable VoteState = "unreachable" // the archive is a voter, but is unreachable
 )
 
-// ArchiveVote is the status of the archive voter.
+// ArchiveVote is the status of the archive voter (an object store that casts the third vote in a two-host
+// cluster).
 type ArchiveVote struct {
 	State VoteState `json:"state"`
 	// MayFail is how many more hosts can fail before the cluster stops accepting writes.
@@ -275,10 +283,9 @@ type ArchiveDatabase struct {
 	Backlog        uint64  `json:"backlog"`
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
-	// ProvenAt is when the archive's objects were last checked (RFC 3339), and ProvenTXID is the TXID up to
-	// which that check found the database restorable. TestedAt and TestedTXID are the same for the last test
-	// restore, which reads and verifies all data. The fields are empty if this node knows of no such check or
-	// test.
+	// ProvenAt is when the archive's objects were last checked (RFC 3339). That check found the database
+	// restorable up to ProvenTXID. TestedAt and TestedTXID are the time and TXID of the last test restore,
+	// which reads and verifies all data. The fields are empty if this node knows of no such check or test.
 	ProvenTXID string `json:"proven_txid,omitempty"`
 	ProvenAt   string `json:"proven_at,omitempty"`
 	TestedTXID string `json:"tested_txid,omitempty"`
@@ -291,7 +298,8 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		if p.Databases == nil { // Write only if necessary, because the backend may share the Places slice.
+		// Assign only to nil lists, because the backend may share the Places slice with other goroutines.
+		if p.Databases == nil {
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}
 	}

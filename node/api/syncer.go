@@ -21,7 +21,9 @@ type Syncer struct {
 	path    string
 	timeout time.Duration
 	shared  batch.Group[Synced]
-	conn    *syncConn // nil if not connected; needs no lock, because the shared group runs one request at a time
+	// conn is nil if the Syncer is not connected. It needs no lock, because concurrent Sync calls are batched
+	// and only one request runs at a time.
+	conn *syncConn
 }
 
 // syncConn is a connection that was upgraded to [syncProtocol].
@@ -44,11 +46,11 @@ func (s *Syncer) Close() error {
 	return s.conn.rwc.Close()
 }
 
-// Sync blocks until everything committed to the database before the call is durable on a quorum. It returns
-// the errors of [Client.Sync], or ctx.Err().
+// Sync blocks until everything committed to the database before the call is durable on a quorum. It returns the
+// errors of [Client.Sync], or ctx.Err().
 //
-// Sync also returns an [*Error] with code 504 if the node regained the primary role during the call. Commits
-// made before the node lost that role may have been lost.
+// Sync also returns an [*Error] with code 504 if the node may have regained the primary role during the call. A
+// failover may then have lost the earlier commits.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	start := time.Now()
 	for range maxSyncAttempts {
@@ -66,8 +68,9 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
-// maxSyncAttempts limits the requests that one call to Sync makes. Sync repeats its request if a delayed
-// response leaves it unclear whether the node became writable before or after the call began.
+// maxSyncAttempts limits the requests that one call to Sync makes. Sync must fail if the node regained the
+// primary role during the call, because earlier commits may be lost. A delayed response can leave it unclear
+// whether that happened, and Sync then repeats the request.
 const maxSyncAttempts = 10
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection
@@ -95,8 +98,8 @@ func (s *Syncer) connect() (Synced, error) {
 		return Synced{}, err
 	}
 	conn, ok := resp.Body.(io.ReadWriteCloser)
-	// No upgrade: the response is an error, or the sync result from an older node that ignored the Upgrade
-	// header.
+	// The connection was not upgraded to the sync protocol. The response is either an error, or the sync result
+	// from an older node that ignored the Upgrade header.
 	if resp.StatusCode != http.StatusSwitchingProtocols || !ok {
 		var synced Synced
 		err := s.client.readResponse(resp, &synced)

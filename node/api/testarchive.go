@@ -18,8 +18,8 @@ type ArchiveTester interface {
 // ArchiveTested is the result of a test restore.
 type ArchiveTested struct {
 	Database string `json:"database"`
-	TXID     string `json:"txid"`    // the TXID that the restore reached, 16 hex digits
-	Archive  string `json:"archive"` // URL of the archive
+	TXID     string `json:"txid"`    // the TXID that the restore reached (the lowest of all archive destinations), 16 hex digits
+	Archive  string `json:"archive"` // URLs of the archive's destinations, separated by commas
 }
 
 func (s *Server) testArchive(w http.ResponseWriter, r *http.Request) {

@@ -6,14 +6,15 @@ import "time"
 // and election timeouts.
 type Timing struct {
 	Level   string  `json:"level"`    // "lan", "medium" or "wan"
-	LeaseMS float64 `json:"lease_ms"` // lease duration at that level, in milliseconds
-	// Fixed is true if a --timing setting determines the level, and false if the level adapts.
+	LeaseMS float64 `json:"lease_ms"` // duration of the primary's lease, in milliseconds
+	// Fixed is true if a --timing flag sets the timing level (the lease duration and election timeouts). It is
+	// false if the cluster adapts the level to the delays that it observes.
 	Fixed bool `json:"fixed"`
-	// Since is when the cluster changed to this level. It is omitted if no such change is recorded, or if this
-	// node's own --timing fixes the level.
+	// Since is when the cluster last changed its timing level (the lease duration and election timeouts). It is
+	// omitted if no change is recorded, or if this node's own --timing flag sets the level.
 	Since time.Time `json:"since,omitzero"`
-	// Reason is a human-readable explanation of the level. It is omitted if the cluster has always used the
-	// default level.
+	// Reason explains why the node uses its current timing level (the lease duration and election timeouts). It
+	// is omitted if the cluster has always used the default level.
 	Reason string `json:"reason,omitempty"`
 }
 
@@ -24,9 +25,14 @@ type TimingChange struct {
 	Epoch uint64    `json:"epoch"`
 	Level string    `json:"level"`
 	Was   string    `json:"was"`
-	Fixed bool      `json:"fixed"` // true if a --timing setting determines the level, false if the level adapts
-	// Cause is "stall" (a deposed primary returned without having restarted), "slow" (lease renewals were slow),
-	// "quiet" (neither happened for a long time) or "setting" (a voter's --timing changed).
+	// Fixed is true if a --timing flag set the new timing level (the lease duration and election timeouts). It
+	// is false if the cluster chose the level automatically.
+	Fixed bool `json:"fixed"`
+	// Cause is why the timing level (the lease duration and election timeouts) changed:
+	//   - "stall": a primary lost its role because of a delay, not a crash
+	//   - "slow": lease renewals were repeatedly slow
+	//   - "quiet": no lease renewal was slow for a long time
+	//   - "setting": a voter's --timing flag changed
 	Cause  string `json:"cause"`
 	Reason string `json:"reason"` // human-readable explanation
 }
