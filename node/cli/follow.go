@@ -51,7 +51,7 @@ func (c *restoreCmd) follow(a *app) error {
 	return standby.New(a.version(), name, f, requests).Run(a.ctx, c.HTTP, a.logger())
 }
 
-// promote turns the replica into an ordinary, writable database.
+// promote brings the replica up to date with the archive and turns it into an ordinary, writable database.
 func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 	if err := f.Promote(a.ctx); err != nil {
 		return err
@@ -64,8 +64,8 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
 //
-// In a two-host cluster, the archive can act as the third voter, and in that role stores recent commits that
-// are not archived yet. With --promote, reads include those commits.
+// If the archive is the third voter of a two-host cluster, it keeps a separate log of recent commits that are
+// not archived yet. With --promote, the returned destinations also supply the commits in that log.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

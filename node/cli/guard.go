@@ -22,7 +22,8 @@ type guardCmd struct {
 // Run implements "lsnode guard".
 func (c *guardCmd) Run(a *app) error {
 	// The guard must outlive its node in order to block writes to the databases. It therefore ignores the
-	// signals that are sent to all processes of a service or terminal. It exits on its own afterwards.
+	// signals that are sent to all processes of a service or terminal. The guard exits on its own once the node
+	// is gone and no work remains.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	a.unblockStderr()
 	log := a.logger().With(slog.Int("guard_pid", os.Getpid()))

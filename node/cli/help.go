@@ -8,7 +8,7 @@ import (
 	"github.com/alecthomas/kong"
 )
 
-// commandGroups lists the commands by task, in the order of "lsnode --help".
+// commandGroups groups the commands by task, in the order in which "lsnode --help" lists them.
 var commandGroups = []struct {
 	title    string
 	commands []string
@@ -33,8 +33,9 @@ var synonyms = map[string]string{
 	"deploy": "restart-app", "restart": "restart-app", "migrate": "once", "reinit": "reseed", "install": "setup",
 }
 
-// printHelp is the [kong.HelpPrinter]. It prints the overview of all commands itself. The help of "run" and
-// "join" comes from printNodeHelp, and that of other commands from kong.
+// printHelp is the [kong.HelpPrinter]. Without a command, it prints an overview of the commands in
+// commandGroups. It calls printNodeHelp for "run" and "join", and kong's default printer for the other
+// commands.
 func printHelp(options kong.HelpOptions, ctx *kong.Context) error {
 	if command := ctx.Selected(); command != nil {
 		if runsNode(command) {

@@ -15,13 +15,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/reaper"
 )
 
-// nodeConfig is the configuration of a node. This file holds the declarations that depend on the node's
-// packages; client.go has stubs of them for client-only builds.
+// nodeConfig is the configuration of a node. Client-only builds cannot import package node, so client.go
+// declares a stub of this type for them.
 
 type nodeConfig = node.Config
 
-// runNode runs a node until it stops or ctx is canceled. Meanwhile it adapts GOMAXPROCS and garbage
-// collection to the load, and reaps orphaned processes.
+// runNode runs a node until it stops or ctx is canceled. Meanwhile it adapts GOMAXPROCS and garbage collection
+// to the load. If lsnode is PID 1, it also reaps orphaned processes.
 func runNode(ctx context.Context, cfg node.Config) error {
 	adapting, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup

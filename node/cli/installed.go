@@ -25,9 +25,9 @@ type installation struct {
 var packagePaths = installation{config: "/etc/lsnode/lsnode.yml", environment: "/etc/lsnode/environment",
 	dataDir: "/var/lib/lsnode"}
 
-// installedSetting returns the values of one key in the installed node's configuration file. It returns nil
-// if the file lacks the key or cannot be read. It does not parse the other keys, because they may refer to
-// environment variables that only the systemd service has.
+// installedSetting returns the values of one key in the configuration file of the node that is installed on
+// this host. It returns nil if the file lacks the key or cannot be read. It does not evaluate the other keys,
+// because their values may refer to environment variables that only the systemd service has.
 func (a *app) installedSetting(key string) []string {
 	if a.installed.config == "" {
 		return nil
@@ -42,14 +42,17 @@ func (a *app) installedSetting(key string) []string {
 	}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		if root.Content[i].Value == key {
-			v, _ := parseValue(root.Content[i+1], append(a.installedEnvironment(), a.settings.environ...)) // an invalid value counts as absent
+			// The error is ignored. An invalid list then yields no values. In a single value, a ${NAME} that
+			// cannot be expanded becomes empty text.
+			v, _ := parseValue(root.Content[i+1], append(a.installedEnvironment(), a.settings.environ...))
 			return v.values
 		}
 	}
 	return nil
 }
 
-// installedDataDir returns the data directory of the installed node, or "" if there is none.
+// installedDataDir returns the data directory of the node that is installed on this host, or "" if that
+// directory does not exist.
 func (a *app) installedDataDir() string {
 	dir := cmp.Or(append(a.installedSetting("data-dir"), a.installed.dataDir)...)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
@@ -58,8 +61,9 @@ func (a *app) installedDataDir() string {
 	return dir
 }
 
-// defaultToInstalled selects the installed node's archive, together with its decryption keys and store
-// credentials. It does nothing if --archive is set, or if named, the command's argument, is a URL.
+// defaultToInstalled makes a command use the archive of the node that is installed on this host. It also adopts
+// that node's store credentials and, unless --identity is set, its decryption keys. It does nothing if
+// --archive is set or if the command's argument (the named parameter) is a URL.
 func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 	if len(f.Archive) > 0 || named != "" && !walstream.ValidName(named) {
 		return

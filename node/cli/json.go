@@ -5,11 +5,12 @@ import (
 	"fmt"
 )
 
-// jsonFlag adds --json to each command that has a result. The output is a single indented value with
-// snake_case fields, the same as those of the corresponding HTTP endpoint if there is one. TXIDs are 16 hex
-// digits and times are RFC 3339. Nothing else goes to standard output; errors are still reported on
-// standard error and in the exit status. Streaming commands, such as events and status --watch, print one
-// value per line instead.
+// jsonFlag adds --json to a command. With the flag, standard output holds only the result: a single indented
+// JSON value, or one value per line for a stream such as "status --watch". Errors are still reported on
+// standard error and in the exit status.
+//
+// Field names are in snake_case and match those of the corresponding HTTP endpoint, if there is one. TXIDs are
+// 16 hex digits and times are RFC 3339.
 type jsonFlag struct {
 	JSON bool `name:"json" help:"Print the result as one JSON value, with snake_case fields and RFC 3339 times."`
 }

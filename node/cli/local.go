@@ -58,9 +58,12 @@ func (f *localFlags) AfterApply(a *app) error {
 	return nil
 }
 
-// readClient returns a client for requests that need no admin token. The client uses the token from
-// --http-token-file if that flag is set. Without that flag and without --data-dir, it uses the token from
-// --token or --token-file.
+// readClient returns a client for requests that need no admin token. The first case that applies determines its
+// token:
+//   - With --http-token-file, it uses the first token in that file.
+//   - With --data-dir, it starts without a token. If the local node requires one for reads, the client retries
+//     with the token in the data directory.
+//   - Otherwise it uses the token from --token or --token-file, if any.
 func (f *localFlags) readClient() (*api.Client, error) {
 	c, err := f.client()
 	if err != nil {
@@ -122,8 +125,9 @@ func firstToken(path string) (string, error) {
 	return tokens[0], nil
 }
 
-// client returns a client for the node whose address is recorded in --data-dir. Without such an address it
-// uses --http, and if neither flag is set, 127.0.0.1:7480. It ignores the token flags.
+// client returns a client for the node whose address is recorded in --data-dir. It uses --http instead if
+// --data-dir is not set or holds no address. If neither flag is set, it uses 127.0.0.1:7480. It ignores the
+// token flags.
 func (f *localFlags) client() (*api.Client, error) {
 	if f.DataDir != "" {
 		c, err := api.LocalClient(f.DataDir)

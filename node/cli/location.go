@@ -54,8 +54,9 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A new database may have no archived epoch yet, but still have commits here. An archive that acts as
-		// the third voter of a two-host cluster stores recent commits in a separate log.
+		// A database can exist in the archive without any archived epoch. If the archive is the third voter of
+		// a two-host cluster, it keeps recent commits in a separate log. A new database may appear only in that
+		// log.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

@@ -46,8 +46,8 @@ func withUnits(_ []string, attr slog.Attr) slog.Attr {
 	return attr
 }
 
-// unblockStderr makes writes to a.err non-blocking, so that a slow or absent log reader cannot stall a node
-// or its guard. Lines that cannot be written are dropped and counted.
+// unblockStderr makes writes to a.err non-blocking, so that a slow or absent log reader cannot stall this
+// process. Lines that cannot be written are dropped, and their number is logged later.
 func (a *app) unblockStderr() {
 	// By default, a write to standard error with no reader kills the process with SIGPIPE. Use Notify rather
 	// than Ignore, because children inherit ignored signals.

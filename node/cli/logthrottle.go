@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// throttleAfter is how many times a record is logged before its repetitions are suppressed.
+	// throttleAfter is how many times an identical log record is written before its repetitions are suppressed.
 	throttleAfter = 3
 	// minSuppression is how long a repeated log record is suppressed the first time. Each later period is twice
 	// as long, up to maxSuppression.
@@ -20,9 +20,9 @@ const (
 	maxTrackedRecords = 1000
 )
 
-// throttleHandler is a [slog.Handler] that suppresses identical records, so that an operation that fails
-// every two seconds does not flood the log. When the record is next logged, its "repeated" attribute holds
-// the number of suppressed repetitions. Debug records are never suppressed.
+// throttleHandler is a [slog.Handler] that suppresses identical records, so that an operation that fails every
+// two seconds does not flood the log. A record that keeps recurring is logged at growing intervals, with the
+// number of suppressed repetitions in its "repeated" attribute. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
 	// keyPrefix is this handler's attributes and groups as text. Repeated records are recognized by a key that
@@ -37,14 +37,17 @@ type throttleState struct {
 	lines map[string]*repeatState // guarded by mu
 }
 
-// repeatState tracks the repetitions of one record.
+// repeatState tracks the repetitions of one log record.
 type repeatState struct {
-	// count is the number of times that the record has occurred since its latest suppression period began.
-	// Before the first period, it counts all occurrences.
+	// count is how often this log record has occurred since it was last written. Until the handler starts to
+	// suppress the record's repetitions, count includes every occurrence.
 	count int
-	until time.Time     // End of the suppression period; zero if the record was never suppressed.
-	next  time.Duration // length of the next suppression period
-	last  time.Time
+	// until is the time until which repetitions of this log record are suppressed. It is zero before
+	// suppression starts.
+	until time.Time
+	// next is how long repetitions of this log record will be suppressed the next time that suppression starts.
+	next time.Duration
+	last time.Time
 }
 
 func newThrottleHandler(to slog.Handler) slog.Handler {
@@ -100,8 +103,9 @@ func attrKey(a slog.Attr) string {
 	return " " + a.Key + "=" + a.Value.String()
 }
 
-// allow reports whether a record should be logged, and how many repetitions were suppressed since it was
-// last logged. line is the key that identifies the record.
+// allow reports whether a log record should be written, and how many of its repetitions were suppressed since
+// it was last written. A record that has not occurred for maxSuppression counts as new. The line argument is
+// the key that identifies the record.
 func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -118,7 +122,7 @@ func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bo
 	switch {
 	case l.until.IsZero() && l.count < throttleAfter:
 		return 0, true
-	case l.until.IsZero(): // This is occurrence number throttleAfter: log it, and start suppressing.
+	case l.until.IsZero(): // The record has now occurred throttleAfter times: log it, and suppress its repetitions.
 	case now.Before(l.until):
 		return 0, false
 	default:

@@ -13,8 +13,8 @@ import (
 type Program struct {
 	// Release is the version set by the linker. If it is empty, the version comes from the build information.
 	Release string
-	// Demo implements "lsnode demo". Package main passes it in, because packages under node must not import
-	// testcluster, where the demo lives.
+	// Demo implements "lsnode demo". The demo lives under testcluster, which non-test code under node must not
+	// import, so package main passes it in.
 	Demo Demo
 }
 
@@ -22,7 +22,8 @@ type Program struct {
 type Demo struct {
 	// Run runs the demo to its end, or until ctx is canceled.
 	Run func(ctx context.Context, o DemoOptions) error
-	// App runs one of the writer and reader processes that Run starts as "lsnode demo-app".
+	// App implements "lsnode demo-app": a sample application that writes to or reads from the database. The
+	// demo starts it as a child process.
 	App func(args []string) error
 }
 
@@ -32,7 +33,7 @@ type DemoOptions struct {
 	Out      io.Writer // receives the demo's output
 	Terminal bool      // True if Out is a terminal.
 	Two      bool      // run two nodes, with the archive as third voter, instead of three nodes
-	Keep     bool      // keep the nodes' files afterwards
+	Keep     bool      // keep the nodes' files even if the demo succeeds
 	Dir      string    // new directory for the nodes' files; empty for a temporary one
 }
 

@@ -14,8 +14,8 @@ type manCmd struct {
 	Dir string `arg:"" placeholder:"DIR" help:"Output directory."`
 }
 
-// Run implements "lsnode man", which is used for packaging. It generates an overview page and one page per
-// command from the help texts.
+// Run implements "lsnode man", which is used for packaging. From the help texts, it generates an overview page
+// and one page for each command that is not hidden.
 func (c *manCmd) Run(a *app, k *kong.Kong) error {
 	pages := map[string]string{"lsnode": overviewPage(k.Model)}
 	for _, n := range k.Model.Leaves(true) {
@@ -33,7 +33,7 @@ func (c *manCmd) Run(a *app, k *kong.Kong) error {
 	return nil
 }
 
-// overviewPage returns the body of lsnode(1), which lists all commands.
+// overviewPage returns the body of the man page lsnode(1), which lists the commands that are not hidden.
 func overviewPage(model *kong.Application) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, ".SH NAME\nlsnode \\- %s\n", escapeTroff(firstSentence(model.Help)))

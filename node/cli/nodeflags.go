@@ -180,7 +180,8 @@ func (a *app) run(configure func(*app) (node.Config, error), model *kong.Applica
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	named, err := cfg.WithDefaults() // Only needed for the node's default name in the messages below.
+	// Apply the defaults to a copy, only to get the node's name for the messages below.
+	named, err := cfg.WithDefaults()
 	if err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ type onceRun struct {
 	cmd       *onceCmd
 	app       *app
 	req       api.Once
-	waitTimer *time.Timer // enforces --timeout until the command starts
+	waitTimer *time.Timer // enforces --timeout until the user's command starts
 	waiting   string      // the last reported reason for waiting
 	ran       bool        // True once the node has told this process to run the user's command.
 }
@@ -130,9 +130,9 @@ func (o *onceRun) reportWaiting(why string) {
 	}
 }
 
-// attempt sends the request to the node and acts on each step that the node streams back: wait, run the
-// user's command, or report the outcome. The error wraps errNoNode if the node is unreachable, or if the
-// connection breaks before the command has started on this host.
+// attempt sends the request to the node and acts on each step that the node streams back: wait, run the user's
+// command, or report the outcome. The error wraps errNoNode if the node is not running, or if it closes the
+// connection before the user's command has started on this host.
 func (o *onceRun) attempt(ctx context.Context) error {
 	client, err := o.cmd.adminClient()
 	if errors.Is(err, api.ErrNoAddress) || errors.Is(err, fs.ErrNotExist) {
@@ -226,8 +226,8 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	return "; to undo it, run: " + strings.Join(all, "; ")
 }
 
-// start starts the command in the background. When the command exits, its status is reported to the node,
-// and hangUp is called to close the connection.
+// start starts the user's command in the background. When the command exits, a goroutine reports its exit
+// status to the node and then calls hangUp to close the connection.
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // commandGrace is how long a command has to exit after SIGTERM before it receives SIGKILL.
 const commandGrace = 10 * time.Second
 
-// forwardedSignals are the signals that lsnode forwards to the command.
+// forwardedSignals are the signals that "lsnode once" forwards to the user's command.
 var forwardedSignals = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1,
 	syscall.SIGUSR2}
 
@@ -95,8 +95,8 @@ func (c *command) signal(s syscall.Signal) {
 	_ = syscall.Kill(pid, s) // Ignore the error: the process may have just exited.
 }
 
-// errCutOff indicates that the command was terminated because its connection to the local node ended. That
-// happens if the node exits or is no longer primary.
+// errCutOff indicates that "lsnode once" terminated the user's command because the connection to the local node
+// ended. For example, the node exited or is no longer primary.
 var errCutOff = errors.New("the command was stopped because the local node is no longer primary or has exited; " +
 	"run lsnode once on the new primary for the next step")
 

@@ -38,7 +38,7 @@ func (f *pointFlags) point(a *app) (txid walstream.TXID, at time.Time, err error
 	return txid, at, err
 }
 
-// parseTXID parses a nonzero TXID, either as 16 hex digits (as in JSON output) or in decimal (as in text
+// parseTXID parses a nonzero TXID, either as 16 hex digits (as in JSON output) or in decimal (as in most text
 // output).
 func parseTXID(s string) (walstream.TXID, error) {
 	txid, err := walstream.ParseTXID(s)
@@ -53,8 +53,8 @@ func parseTXID(s string) (walstream.TXID, error) {
 	return txid, nil
 }
 
-// parseTime parses the value of a time flag. It also prints the time that the value was taken to mean, unless
-// the value is an unambiguous RFC 3339 time.
+// parseTime parses the value of a time flag, such as "yesterday 14:00". Unless the value is in RFC 3339 format,
+// it also prints the resulting time, so that the user can check it.
 func (a *app) parseTime(flag, value string, now time.Time) (time.Time, error) {
 	// If TZ names an unknown zone, Go silently uses UTC, which would misinterpret a local time.
 	local, zone := time.Local, strings.TrimPrefix(os.Getenv("TZ"), ":")

@@ -99,8 +99,8 @@ func txidOf(position string) string {
 	return strconv.FormatUint(uint64(pos.TXID), 10)
 }
 
-// describeCommits formats the number of commits in a quarantine entry, and how many of them never reached
-// the node's transaction log.
+// describeCommits formats the number of commits in a quarantine entry. If lsnode had not yet copied some of
+// them from the WAL to its transaction log, the text also gives their number.
 func describeCommits(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
@@ -112,7 +112,8 @@ func describeCommits(e node.Kept) string {
 	return text
 }
 
-// describeTimeRange formats the period in which an entry's commits were made, as far as it is known.
+// describeTimeRange formats the period in which the commits of a quarantine entry were made, as far as it is
+// known.
 func describeTimeRange(e node.Kept) string {
 	first, last := e.Begun, e.Ended
 	if e.Written.After(last) {
@@ -137,7 +138,8 @@ type quarantineShowCmd struct {
 	Limit int    `help:"Maximum number of rows to show per table. Omitted rows are counted." default:"100" placeholder:"N"`
 }
 
-// Run implements "lsnode quarantine show". It only reads the databases, and only through SQLite.
+// Run implements "lsnode quarantine show". It compares the quarantined copy of a database with the current
+// database, and changes neither. It reads the current database only through SQLite.
 func (c *quarantineShowCmd) Run(a *app) (err error) {
 	if c.Limit < 1 {
 		return usagef("--limit %d: must be at least 1", c.Limit)
@@ -198,24 +200,31 @@ func (c *quarantineShowCmd) Run(a *app) (err error) {
 type quarantineDiff struct {
 	ID       string `json:"id"`
 	Database string `json:"database"`
-	With     string `json:"with"` // the file that the entry was compared with
-	// Branch is true if the database's content before the quarantined commits is known. If it is false, the
-	// SQL only adds rows.
+	With     string `json:"with"` // the database file that the quarantined copy was compared with
+	// Branch is true if the database's content before the quarantined commits could be reconstructed. Without
+	// that content, the comparison cannot tell which side changed a row. The statements in the SQL field then
+	// insert missing rows, but do not update or delete any.
 	Branch bool        `json:"branch"`
 	Schema int         `json:"schema"` // number of schema definitions that differ
-	Tables []tableDiff `json:"tables"` // the tables that differ
-	SQL    string      `json:"sql"`    // statements that reapply the entry's changes
+	Tables []tableDiff `json:"tables"` // the tables whose rows differ or could not be compared
+	SQL    string      `json:"sql"`    // statements that reapply the quarantined changes
 }
 
-// tableDiff counts the rows of a table that differ.
+// tableDiff counts the rows of one table that differ between the quarantined copy of a database and the current
+// database. If the content before the quarantined commits is known, it counts only rows that those commits
+// changed.
 type tableDiff struct {
-	Table   string `json:"table"`
-	Kept    int64  `json:"kept"` // Rows that only the quarantine entry has.
-	Now     int64  `json:"now"`  // Rows that only the current database has.
-	Changed int64  `json:"changed"`
-	LeftOut int64  `json:"left_out"` // Differing rows that are omitted from the SQL, for example because of --limit.
-	// Conflicts counts the rows for which either the quarantined or the current version may be right. The SQL
-	// mentions these rows only in comments.
+	Table string `json:"table"`
+	// Kept counts rows that are in the quarantined copy of the database but not in the current database.
+	Kept int64 `json:"kept"`
+	// Now counts rows that are in the current database but not in the quarantined copy.
+	Now     int64 `json:"now"`
+	Changed int64 `json:"changed"`
+	// LeftOut counts differing rows that --limit omits from the generated SQL.
+	LeftOut int64 `json:"left_out"`
+	// Conflicts counts rows whose quarantined change conflicts with the current database. The generated SQL has
+	// no statement for these rows, at most a comment. If the table's content before the quarantined commits is
+	// unknown, Conflicts counts only rows whose statement had to be skipped.
 	Conflicts int64 `json:"conflicts"`
 }
 

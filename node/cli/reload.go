@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node"
 )
 
-// reloadOnHangup starts a goroutine that rereads the configuration on each SIGHUP and sends it on configs.
-// The command line and environment stay the same, but files are read again. An invalid configuration is
-// logged and ignored. If the SIGHUP means that the node's terminal has closed, the goroutine calls stopNode
+// reloadOnHangup starts a goroutine that rereads the configuration on each SIGHUP and sends it on the returned
+// channel. The command line and environment stay the same, but files are read again. An invalid configuration
+// is logged and ignored. If the SIGHUP means that the node's terminal has closed, the goroutine calls stopNode
 // instead.
 //
 // The returned function stops the goroutine and waits for it to exit.

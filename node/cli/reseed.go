@@ -31,8 +31,8 @@ func (c *reseedCmd) Run(a *app) error {
 // reseedPollInterval is how often to poll the follower's progress.
 const reseedPollInterval = 200 * time.Millisecond
 
-// showProgress polls the follower in the background and draws its progress on b. The returned function
-// stops the polling and waits for it to finish.
+// showProgress polls the follower in the background and draws its progress on the progress bar b. The returned
+// function stops the polling and waits for it to finish.
 func (c *reseedCmd) showProgress(ctx context.Context, client *api.Client, b *bar) (end func()) {
 	if b.w == nil {
 		return func() {}

@@ -25,7 +25,7 @@ func (restartAppCmd) Help() string {
 		`The command stops at the first failure and prints the application's last output.`
 }
 
-// Run implements "lsnode restart-app". It prints one line for each host.
+// Run implements "lsnode restart-app". It reports the progress on each host.
 func (c *restartAppCmd) Run(a *app) error {
 	if c.Timeout <= 0 {
 		return usagef("restart the application: --timeout must be positive")
@@ -58,8 +58,8 @@ func (c *restartAppCmd) Run(a *app) error {
 	return c.show(a, result, func() error { return nil })
 }
 
-// restartApp restarts the application through client, and passes the progress to report. If an application
-// fails, the error ends with its last output.
+// restartApp asks the node behind client to restart the application, and passes each progress step to the
+// report callback. If the application fails on a host, the error includes its last output, if any.
 func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, report func(api.RestartStep)) error {
 	begun := false
 	end, err := client.RestartApp(a.ctx, req, func(step api.RestartStep) {

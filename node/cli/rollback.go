@@ -59,8 +59,8 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	warnIfInexact(a, back)
-	// Keep the preview's warning. After a confirmation, the final request names a TXID instead of a time, so its
-	// response has no warning.
+	// The node warns if a rollback to a time may miss earlier commits. If the user confirmed a preview, the
+	// actual rollback was requested by TXID and got no such warning. Report the preview's warning in that case.
 	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+
@@ -79,8 +79,8 @@ func warnIfInexact(a *app, r api.RolledBack) {
 }
 
 // confirm prints what the rollback would do and asks for confirmation. It returns the previewed target as a
-// TXID, so that the rollback goes to exactly that commit: a requested time might select a different commit
-// by now.
+// TXID, so that the rollback goes to exactly that commit. The same --timestamp could select a different commit
+// by the time the user answers.
 func (c *rollbackCmd) confirm(a *app, preview api.RolledBack) (api.Point, error) {
 	from, err := parseTXID(preview.From)
 	if err != nil {

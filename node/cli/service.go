@@ -26,7 +26,8 @@ const (
 	serviceToken  = "/etc/lsnode/cluster.token"
 	serviceUser   = "/etc/systemd/system/lsnode.service.d/user.conf"
 	servicePaths  = "/etc/systemd/system/lsnode.service.d/paths.conf"
-	// servicePrevious holds the previous configuration while a deploy is in progress.
+	// servicePrevious holds a copy of the previous configuration file while a deploy of the application is
+	// unfinished.
 	servicePrevious = serviceConfig + ".previous"
 )
 
@@ -36,18 +37,22 @@ const packageUser = "lsnode"
 
 // service is the state of this host's lsnode systemd service, which "lsnode setup" reads and updates.
 type service struct {
-	app         *app
-	text        string               // content of the configuration file, including any settings copied with --inherit
-	values      map[string]fileValue // the settings parsed from text
-	previous    string               // content of servicePrevious; empty if there is no such file
+	app    *app
+	text   string               // content of the configuration file, including any settings copied with --inherit
+	values map[string]fileValue // the settings parsed from the text field
+	// previous is the old configuration that an unfinished deploy saved in lsnode.yml.previous. It is empty if
+	// that file does not exist.
+	previous    string
 	environment systemd.Environment
 	user        string   // the user that the service runs as; empty if not configured
 	writable    []string // the directories of --writable
-	fresh       bool     // True if "lsnode setup" has never run on this host.
-	inherited   bool     // True if this run of "lsnode setup" copied its settings from another member (--inherit).
-	member      bool     // True if the node already belongs to a cluster.
-	token       string   // token of the cluster that the node is in or will join; empty if none
-	givenToken  string   // Cluster token passed to this run of "lsnode setup"; empty if none.
+	// fresh is true if "lsnode setup" has not configured this host yet. The sign is that the configuration file
+	// lacks the "token-file" key, which setup always writes.
+	fresh      bool
+	inherited  bool   // True if this run of "lsnode setup" copied its settings from another member (--inherit).
+	member     bool   // True if the node already belongs to a cluster.
+	token      string // token of the cluster that the node is in or will join; empty if none
+	givenToken string // Cluster token passed to this run of "lsnode setup"; empty if none.
 }
 
 // openService reads the service's current configuration, environment, user and token.
@@ -68,7 +73,8 @@ func (a *app) openService() (*service, error) {
 	errs = append(errs, err)
 	from := serviceToken
 	if s.member = cluster != ""; s.member {
-		// Prefer the token in the data directory, because the node updates that file when the token is rotated.
+		// A cluster member uses the token in its data directory, because the node updates that file when the
+		// token is rotated.
 		from = filepath.Join(serviceData, api.TokenFile)
 	}
 	s.token = strings.TrimSpace(read(from))
@@ -99,8 +105,8 @@ type servicePlan struct {
 	changed    []string       // keys of the changed settings, and descriptions of other changes
 }
 
-// plan merges the given settings into the configuration and validates the result. It changes nothing on
-// the host.
+// plan merges the given settings into the configuration and validates the result. It does not change the
+// installed service or its files.
 func (s *service) plan(given []systemd.Setting, account systemd.User) (p servicePlan, err error) {
 	switch {
 	case s.givenToken != "" && s.member && s.givenToken != s.token:
@@ -201,7 +207,9 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	return summary, err
 }
 
-// withDefaults adds the settings that setup chooses if neither the caller nor the file specifies them.
+// withDefaults returns the given settings plus those that "lsnode setup" chooses itself. It always sets
+// "token-file". It sets other keys only if neither the caller nor the configuration file does. On a first setup
+// with --db-dir or --witness, it may also remove the OS package's example database.
 func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	isGiven := func(key string) bool {
 		return slices.ContainsFunc(given, func(one systemd.Setting) bool { return one.Key == key })
@@ -233,9 +241,9 @@ const exampleDatabase = "app=/srv/app/app.db"
 
 // changedSettings returns those of the given settings that differ from the configuration file.
 //
-// If this host is already a cluster member, it drops "peers" and "bootstrap-expect", which only matter for
-// joining. If the host is a member or has copied a member's settings, "db" extends the existing list instead
-// of replacing it.
+// If this host is already a cluster member, changedSettings drops "peers" and "bootstrap-expect", which only
+// matter for joining. On a member, the given "db" values are added to the configured databases instead of
+// replacing them. The same applies to a new host that copied its settings from a member with --inherit.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -254,9 +262,9 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the "db" values of the configuration file. If setup has never run and no
-// settings were inherited, the file may still list the OS package's example database. In that case, only
-// databases that have state in the data directory are returned.
+// replicatedDatabases returns the "db" values of the configuration file. Before the first "lsnode setup", the
+// file may still list the OS package's example database. In that case, the result omits databases that have no
+// state in the data directory. A list that was copied from another host with --inherit is returned in full.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

@@ -26,9 +26,9 @@ const (
 	maxRestarts         = 3                // Number of exits after which the node or the application counts as failed.
 )
 
-// await waits up to serviceTimeout until checkService succeeds, and prints its summary. It fails early if the
-// service has stopped, or if the node or the application keeps exiting. If nodeOnly is set, it does not wait
-// for the application.
+// await waits up to serviceTimeout for the lsnode service to pass checkService, and prints that check's
+// summary. It fails early if the service has stopped, or if the node or the application keeps exiting. If
+// nodeOnly is set, it does not wait for the application.
 func (s *service) await(nodeOnly bool) error {
 	checked, err := s.app.checkFile(serviceConfig, s.environment.Variables())
 	if err != nil {
@@ -69,7 +69,8 @@ func (s *service) await(nodeOnly bool) error {
 	}
 }
 
-// errApplicationFailing means that the supervised application exits each time it is started.
+// errApplicationFailing means that the application that the node runs (--exec) has failed several times in a
+// row.
 var errApplicationFailing = errors.New("the application keeps failing")
 
 // withJournal appends the end of the service's log to err.
@@ -78,11 +79,11 @@ func withJournal(err error) error {
 	return fmt.Errorf("%w\nLast lines of \"journalctl -u lsnode\":\n%s", err, bytes.TrimSpace(log))
 }
 
-// checkService checks once that the service works. It returns a summary, or an error for the first check that
-// fails:
+// checkService checks once that the service works. It returns a summary, or an error for the first of these
+// checks that fails:
 //   - The node is ready.
 //   - On a primary with an archive, the databases are archived.
-//   - The --exec application is not starting or failing.
+//   - The --exec application is running, unless it is not meant to run on this node at present.
 //   - If that application should be running, each proxy's target accepts connections.
 func checkService(ctx context.Context, cfg node.Config) (summary string, err error) {
 	client, err := api.LocalClient(cfg.DataDir)
@@ -123,12 +124,12 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 	return summary, nil
 }
 
-// checkArchived waits until each replicated database is archived, except those in unmade, which do not
-// exist yet. It does nothing if there is no archive or the node is not primary, because only the primary
-// writes to the archive.
+// checkArchived waits until each replicated database is archived. It skips the databases in the unmade
+// argument, which no application has created yet. It does nothing if there is no archive or the node is not
+// primary, because only the primary writes to the archive.
 //
-// It asks the node to archive each database instead of relying on st.Archive, which may come from the
-// previous primary and describe a different archive.
+// It asks the node to archive each database instead of relying on st.Archive, which may come from the previous
+// primary and describe a different archive.
 func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

@@ -33,12 +33,14 @@ func (s *service) runningNode(dataDir string) string {
 	return ""
 }
 
-// deploy installs the configuration file next and restarts the application of the local node, which is called
-// name. The new file must differ from the old one only in [config.ApplicationSettings]. If the application
-// does not become healthy, deploy restores the previous file and restarts the application again.
+// deploy installs a new configuration file (the next argument) and restarts the application on the local node,
+// which the name argument identifies. The new file must differ from the old one only in
+// [config.ApplicationSettings]. If the application does not become healthy, deploy restores the previous file
+// and restarts the application again.
 //
-// The file servicePrevious exists until one of the two restarts has succeeded. It tells the next run of setup
-// to complete an interrupted deploy, even if the configuration file is already up to date.
+// deploy saves the old configuration in the file servicePrevious, and removes that file once either restart
+// succeeds. A leftover file tells the next "lsnode setup" to complete the deploy, even if the configuration
+// file is already up to date.
 func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	restart := func() error {
 		local := &localFlags{DataDir: dataDir}

@@ -13,8 +13,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// sharedSettings is the part of a member's setup that a new host copies. hosts.sh transfers it from
-// "lsnode setup --export" to "lsnode setup --inherit". It contains secrets.
+// sharedSettings holds the settings that a new host copies from a cluster member. The script deploy/hosts.sh
+// passes them from "lsnode setup --export" on the member to "lsnode setup --inherit" on the new host. They can
+// contain secrets.
 type sharedSettings struct {
 	Config      string   `json:"config"`      // text of the configuration file
 	Environment []string `json:"environment"` // as NAME=VALUE
@@ -52,8 +53,9 @@ func (s *service) shared() (shared sharedSettings, err error) {
 	return shared, err
 }
 
-// export prints, as JSON, the settings that a new host can copy from this one. A witness prints nothing,
-// because it lacks the settings that a host with databases needs.
+// export prints, as JSON, the settings that a new host can copy from this one. On a witness (a voter that
+// stores no databases), it prints nothing. A witness has no database settings, so its configuration is not a
+// useful template.
 func (s *service) export() error {
 	if s.value("witness") == "true" {
 		return nil
@@ -80,8 +82,8 @@ func (s *service) inheritFrom(path string) error {
 
 // inherit merges the settings that another member exported into s. It changes nothing on disk.
 func (s *service) inherit(shared sharedSettings) (err error) {
-	// Drop the example database of the OS package's default file. It would otherwise remain if the member uses
-	// only --db-dir.
+	// Remove the example database that the OS package's default configuration lists. The merge below would keep
+	// it if the copied configuration has no "db" key, for example because it uses --db-dir.
 	if s.text, err = systemd.Edit(s.text, []systemd.Setting{{Key: "db", Remove: true}}); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// maxConfigFile is the maximum size in bytes of a configuration file or a file of environment variables.
+// maxConfigFile is the size in bytes of the largest file that readConfigFile accepts.
 const maxConfigFile = 1 << 20
 
 // settings is a [kong.Resolver] that supplies the flags missing from the command line, first from the
@@ -27,7 +27,9 @@ type settings struct {
 	fileOnly bool     // use environ only to expand ${NAME} in the file, not to set flags
 	path     string   // path of the configuration file; empty if there is none
 	file     map[string]fileValue
-	skip     []int // lines of the file whose keys are ignored, so that "config check" can find further errors
+	// skip holds the line numbers of keys to ignore in the configuration file. Parsing stops at the first
+	// invalid key, so "lsnode config check" adds that key's line here and parses again to find the next error.
+	skip []int
 }
 
 // fileValue is the value of one key in the configuration file.
@@ -215,9 +217,12 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	switch {
 	case !ok:
 		return nil, nil
-	case !text: // For a list of non-strings, kong splits the value at commas, as on the command line.
+	// The flag is a list of non-strings, such as durations. Join the values into one string, which kong splits
+	// at the commas and parses as it does on the command line.
+	case !text:
 		return strings.Join(v.values, ","), nil
-	// Split a single value at commas, unless it is a pattern, which may contain commas.
+	// The file gives one value for a comma-separated list flag, so split the value. Do not split a pattern,
+	// which may contain commas.
 	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN":
 		return toAnySlice(splitList(v.values[0])), nil
 	case list:
