@@ -23,22 +23,25 @@ const (
 	// needCluster requires the cluster token. A node's admin and read tokens do not satisfy it, because they
 	// were not issued for access to database contents.
 	needCluster authLevel = iota
-	needAdmin             // the cluster token or an admin token
+	needAdmin             // requires the cluster token or an admin token
 	// needRead accepts the cluster token, an admin token or a read token. If the node has no read tokens, no
 	// token is needed.
 	needRead
-	needNothing // for load balancers and supervisors, which have no token
+	needNothing // requires no token, as for load balancer probes
 )
 
 // Tokens are the tokens that a node accepts in addition to the cluster token. Several of each kind can be
 // valid at the same time, so that they can be replaced gradually.
 type Tokens struct {
-	Admin []string // may read status and change the cluster
-	Read  []string // may use the read-only endpoints, such as status and events; if empty, those need no token
-	SQL   SQLTokens
+	Admin []string // tokens that may read status and change the cluster
+	// Read lists the tokens for the read-only endpoints, such as status and events. If it is empty, those
+	// endpoints need no token.
+	Read []string
+	SQL  SQLTokens
 }
 
-// Access holds the currently valid tokens. The zero value holds none. It is safe for concurrent use.
+// Access holds the admin, read and SQL tokens that a node currently accepts. The zero value holds none. It is
+// safe for concurrent use.
 type Access struct {
 	grants   atomic.Pointer[grants]
 	rechecks atomic.Uint64 // number of calls to Recheck
@@ -79,7 +82,8 @@ func digests(tokens []string) (all []digest) {
 	return all
 }
 
-// in reports whether all contains d. It always compares every element, to run in constant time.
+// in reports whether d is one of the given digests. It always compares every element, so that its running time
+// does not reveal a match.
 func (d digest) in(all []digest) bool {
 	same := 0
 	for _, other := range all {
@@ -98,9 +102,9 @@ func (s *Server) authorized(needed authLevel, sum digest, given bool) bool {
 	return cluster || needed != needCluster && admin || needed == needRead && (read || len(g.read) == 0)
 }
 
-// requireAuth returns a handler that calls h only if the request's token is sufficient for the needed
-// level. If the token is revoked later, the request's context is cancelled. A rejected request gets status
-// 401, or 403 if it sent a read token to an admin endpoint.
+// requireAuth returns a handler that calls h only if the request's token is sufficient for the needed level. If
+// the token is revoked later, the request's context is canceled. A rejected request gets status 401, or 403 if
+// it sent a read token to an admin endpoint.
 func (s *Server) requireAuth(needed authLevel, h http.Handler) http.Handler {
 	if needed == needNothing {
 		return h
@@ -171,8 +175,8 @@ func ReadTokens(path string) (tokens []string, err error) {
 // tokenComment matches a comment in a line of a token file. A # inside a token does not start one.
 var tokenComment = regexp.MustCompile(`(^|\s)#.*`)
 
-// tokenLines yields the numbers and contents of the non-empty lines of a token file, without byte order marks,
-// comments and surrounding white space.
+// tokenLines yields the line number and content of each line of a token file. It strips byte order marks,
+// comments and surrounding white space, and skips lines that are then empty.
 func tokenLines(body []byte) iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for i, line := range strings.Split(string(body), "\n") {
@@ -184,8 +188,8 @@ func tokenLines(body []byte) iter.Seq2[int, string] {
 	}
 }
 
-// eachToken calls add for each line of a token file that is neither empty nor a comment. createFlag is the
-// flag of "lsnode token new" that creates such a token; error messages mention it.
+// eachToken calls the add callback for each line of a token file that is neither empty nor a comment. The
+// createFlag argument is the flag of "lsnode token new" that creates such a token; error messages mention it.
 func eachToken(path, createFlag string, add func(line string) error) (err error) {
 	defer func() {
 		if err != nil {

@@ -138,7 +138,8 @@ func DialAddress(address string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// ReadToken reads the cluster token from a file. It ignores white space, comments and a byte order mark.
+// ReadToken reads the cluster token from a file. It ignores surrounding white space, comments and a byte order
+// mark. The file must contain exactly one token.
 func ReadToken(path string) (string, error) {
 	body, err := os.ReadFile(path)
 	if err != nil {

@@ -20,10 +20,10 @@ type ApplicationState string
 const (
 	// ApplicationStopped means that the application is not supposed to run on this node at present.
 	ApplicationStopped    ApplicationState = "stopped"
-	ApplicationStarting   ApplicationState = "starting" // started, but not yet healthy
+	ApplicationStarting   ApplicationState = "starting" // the application is starting and is not yet healthy
 	ApplicationRunning    ApplicationState = "running"
-	ApplicationRestarting ApplicationState = "restarting" // "lsnode restart-app" is restarting it
-	ApplicationFailing    ApplicationState = "failing"    // it has exited, and no later run has been healthy
+	ApplicationRestarting ApplicationState = "restarting" // "lsnode restart-app" is restarting the application
+	ApplicationFailing    ApplicationState = "failing"    // the application failed and is not healthy again yet
 )
 
 // Application is the status of the application that a node runs with --exec.
@@ -31,13 +31,13 @@ type Application struct {
 	State    ApplicationState `json:"state"`
 	PID      int              `json:"pid,omitempty"`      // omitted while no process is running
 	Since    time.Time        `json:"since,omitzero"`     // time of the last start or exit
-	Failures int              `json:"failures,omitempty"` // consecutive runs that have failed
+	Failures int              `json:"failures,omitempty"` // number of consecutive runs that have failed
 	Error    string           `json:"error,omitempty"`    // the last failure, or why the health check fails
 }
 
 // RestartApp is a request to restart the application.
 type RestartApp struct {
-	Node    string        // name or ID of the one node whose application to restart; empty means all nodes
+	Node    string        // name or ID of the node on which to restart the application; empty means all nodes
 	Timeout time.Duration // time limit for each host
 }
 
@@ -56,15 +56,16 @@ type RestartStep struct {
 	Node   string `json:"node,omitempty"`
 	Text   string `json:"text,omitempty"`
 	Output string `json:"output,omitempty"` // the last output of an application that has failed
-	// Seconds is set for RestartHealthy. It is the time from when the proxy began draining requests until the
-	// application was healthy.
+	// Seconds is how long the restart took on one node, and is set only if Step is RestartHealthy. It runs from
+	// when lsnode's proxy began draining requests until the application was healthy.
 	Seconds float64 `json:"seconds,omitempty"`
 }
 
 // AppRestarter is a [Backend] that can restart the application across the cluster.
 type AppRestarter interface {
-	// RestartApp restarts the application. It passes each intermediate step to report, and returns the final
-	// step. If ctx is done, it finishes the host in progress and leaves the remaining hosts unchanged.
+	// RestartApp restarts the application on one host after another. It passes each intermediate step to the
+	// report callback, and returns the final step. If ctx is done, it finishes the host in progress and leaves
+	// the remaining hosts unchanged.
 	RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) RestartStep
 }
 
@@ -118,9 +119,10 @@ func (s *Server) restartApp(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// RestartApp restarts the application, and passes each step but the final one to report. It returns the final
-// step, which may be RestartFailed. It returns an error if the request fails, or if the node disconnects or
-// sends nothing for 30 seconds; the outcome is then unknown.
+// RestartApp restarts the application that the nodes run with --exec. It passes each intermediate step to the
+// report callback, and returns the final step, which may be RestartFailed. It returns an error if the request
+// fails. It also returns an error if the node disconnects or sends nothing for 30 seconds; the outcome is then
+// unknown.
 func (c *Client) RestartApp(ctx context.Context, req RestartApp, report func(RestartStep)) (RestartStep, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

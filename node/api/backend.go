@@ -10,8 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Errors that a [Backend] wraps. They determine the HTTP status code, and the command line's exit status
-// and advice.
+// Errors that a [Backend] wraps. They determine the HTTP status code of the response.
 var (
 	// ErrNoPrimary means that the cluster currently has no primary, or that this node cannot reach it. The
 	// request can be retried. Status 503.
@@ -43,14 +42,14 @@ var (
 
 // Backend is the node behind a [Server]. Its methods must be safe for concurrent use.
 type Backend interface {
-	// Status returns the node's current status. It is called for every load balancer probe, so it must return
-	// quickly. Role is primary only while applications can write on this node.
+	// Status returns the node's current status. Load balancer probes call it, so it must return quickly. A
+	// newly promoted node reports the primary role only once its databases are writable.
 	Status(ctx context.Context) Status
 
-	// Ready returns nil if every database is served (primary or streaming), a primary is known, and the node's
-	// disks are writable. Otherwise it returns an error that says what is missing. If the only problem is that
-	// an application has not created some databases yet, the error is an [*Error] that lists them in Unmade.
-	// Ready neither blocks nor does I/O.
+	// Ready returns nil if the node is ready for clients. That requires a known primary and writable disks, and
+	// every database must be in the state "primary" or "streaming". Otherwise the error says what is missing.
+	// If the only problem is that an application has not created some databases yet, the error is an [*Error]
+	// that lists them in Unmade. Ready neither blocks nor does I/O.
 	Ready() error
 
 	// Wait blocks until the commit at pos is visible to readers of the local database. Errors:
@@ -58,27 +57,28 @@ type Backend interface {
 	Wait(ctx context.Context, db string, pos walstream.Position) error
 
 	// Sync blocks until everything committed to the database before the call is durable on a quorum of the
-	// voters. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, or a [*NotSynced] that wraps one of
-	// these causes:
+	// voters. Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, or a [*NotSynced], whose cause is
+	// usually one of these:
 	//
 	//   - ctx.Err(), if the deadline passes first.
 	//   - ErrUnconfirmed, if this node stops being primary first.
-	//   - ErrFewCopies, returned without waiting, if too few replicas are reachable.
+	//   - ErrFewCopies, without waiting for the deadline, if too few replicas are reachable.
 	Sync(ctx context.Context, db string) (Synced, error)
 
-	// Verify compares a database across all nodes at one position. If deep is set, each node reads every page
-	// from disk and repairs damaged pages. Verify requires the primary. Errors: ErrNotPrimary,
-	// ErrUnknownDatabase, ErrNotServed, ctx.Err(). Problems with a single node are reported in its
-	// [VerifiedNode].
+	// Verify compares a database at one position across all nodes that store it. If the deep argument is true,
+	// each node reads every page from disk and repairs damaged pages. Verify must be called on the primary.
+	// Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ctx.Err(). Problems with a single node are
+	// reported in its [VerifiedNode].
 	Verify(ctx context.Context, db string, deep bool) (Verified, error)
 
 	// Rollback restores a database's content to an earlier point, read from the archive. It commits the change
 	// as a new transaction, which is replicated like any other and is durable on a quorum when Rollback
-	// returns. The state being replaced is archived first. If preview is set, Rollback only reports what it
-	// would do. It requires the primary.
+	// succeeds. The replaced state becomes a restore point, so that the rollback can be undone. If preview is
+	// set, Rollback only reports what it would do. It must be called on the primary.
 	//
-	// Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused, ctx.Err(). An error before the
-	// commit leaves the database unchanged. An error after the commit states that the rollback has happened.
+	// Errors: ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused, an archive error, ctx.Err(). An
+	// error before the commit leaves the database unchanged. An error after the commit states that the rollback
+	// has happened.
 	Rollback(ctx context.Context, db string, to Point, preview bool) (RolledBack, error)
 
 	// Snapshot writes a full snapshot of a database to the archive, including everything committed before the
@@ -88,15 +88,15 @@ type Backend interface {
 
 	// Switchover transfers the primary role to the named node, or to the best candidate if the name is empty.
 	// It returns once the new primary accepts writes. It may be called on any node. Errors: ErrNoPrimary,
-	// ErrUnknownNode, ErrRefused, ctx.Err(). After an error the primary is unchanged, unless the error says
-	// otherwise.
+	// ErrUnknownNode, ErrRefused, ctx.Err(). A switchover that times out may still complete.
 	Switchover(ctx context.Context, to string) error
 
 	// Overview returns this node's status and the status that the other nodes report. It waits at most a second
-	// for them, and does not query them on every call.
+	// for their responses, and caches them briefly.
 	Overview(ctx context.Context) Overview
 
-	// History returns the cluster's recorded changes of primary. It neither blocks nor does I/O.
+	// History returns the cluster's recent changes of primary and of its timing settings. It neither blocks nor
+	// does I/O.
 	History(ctx context.Context) History
 
 	// Drill kills the primary's lsnode process to simulate a crash, provided that the other nodes can elect a
@@ -104,31 +104,34 @@ type Backend interface {
 	// ErrNoPrimary, ErrRefused, ctx.Err().
 	Drill(ctx context.Context) (Killed, error)
 
-	// Leave removes this node from its cluster and stops it. A primary transfers its role first. The node's
-	// replicas remain on disk, fenced. Errors: ErrRefused, ctx.Err().
+	// Leave removes this node from its cluster and stops the node. A primary transfers its role first. The
+	// node's replicas remain on disk, read-only. Errors: ErrNoPrimary, ErrRefused, ctx.Err().
 	Leave(ctx context.Context) error
 
-	// Remove removes another, dead node from the cluster, by name or ID. It may be called on any node, and
-	// returns once the change is committed. Errors: ErrNoPrimary, ErrUnknownNode, ErrRefused, ctx.Err().
+	// Remove removes another node from the cluster, by name or ID. It does not check that the node is dead. It
+	// may be called on any node, and returns once the change is committed. Errors: ErrNoPrimary,
+	// ErrUnknownNode, ErrRefused, ctx.Err().
 	Remove(ctx context.Context, node string) error
 
 	Maintenance
 }
 
-// Synced is the response to a sync: the position up to which the database is durable on a quorum, and the
-// nodes known to have that position.
+// Synced is the response to a request to make a database's commits durable on a quorum. It holds the position
+// that is now durable, and the nodes known to have that position.
 type Synced struct {
 	Bookmark string   `json:"bookmark"`
 	TXID     string   `json:"txid"`
 	Nodes    []string `json:"nodes"`
-	// Archived is true if the request asked to wait for the archive, and the archive has the position too.
+	// Archived is true if the request asked to wait for the archive, and the archive now contains the synced
+	// commits.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is how many milliseconds ago this node last started accepting writes as primary. Commits made
-	// before then may have been lost in a failover. It is 0 if the node has been writable since it started.
+	// OpenMS is how many milliseconds ago this node, as primary, last changed the database from read-only to
+	// writable. Commits made before then may have been lost in a failover. OpenMS is 0 if the node has not made
+	// such a change since it started.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 
-// ArchiveSyncer is a [Backend] that has an archive.
+// ArchiveSyncer is a [Backend] that can wait for commits to reach the archive.
 type ArchiveSyncer interface {
 	// Archived blocks until everything committed to the database before the call is in the archive. Errors:
 	// ErrNotPrimary, ErrUnknownDatabase, ErrNotServed, ErrRefused (no archive is configured), an archive error,
@@ -144,35 +147,41 @@ type Verified struct {
 	Nodes    []VerifiedNode `json:"nodes"`
 }
 
-// Equal reports whether every node has an undamaged database identical to the primary's.
+// Equal reports whether every node in v.Nodes has an undamaged database identical to the primary's.
 func (v Verified) Equal() bool {
 	return !slices.ContainsFunc(v.Nodes, func(n VerifiedNode) bool { return !n.Equal })
 }
 
 // VerifiedNode is the verification result for one node.
 type VerifiedNode struct {
-	Node      string            `json:"node"`
-	Equal     bool              `json:"equal"`
-	TXID      string            `json:"txid"`
-	Checksum  string            `json:"checksum"`
-	PagesRead uint32            `json:"pages_read"`      // pages read from disk; 0 unless the check was deep
-	Damaged   int               `json:"damaged"`         // number of pages that differed from what was written
-	Pages     map[uint32]string `json:"pages,omitempty"` // a sample of the damaged pages, each with its problem
-	Repaired  bool              `json:"repaired"`        // the damaged pages have been repaired
-	Error     string            `json:"error,omitempty"` // why the node could not be checked or repaired
+	Node     string `json:"node"`
+	Equal    bool   `json:"equal"`
+	TXID     string `json:"txid"`
+	Checksum string `json:"checksum"`
+	// PagesRead is the number of pages that the node read from disk. It is 0 unless a deep (page by page)
+	// verification was requested.
+	PagesRead uint32 `json:"pages_read"`
+	// Damaged is the number of pages whose content on disk differed from what had been written.
+	Damaged  int               `json:"damaged"`
+	Pages    map[uint32]string `json:"pages,omitempty"` // a sample of the damaged pages, each with its problem
+	Repaired bool              `json:"repaired"`        // the damaged pages have been repaired
+	Error    string            `json:"error,omitempty"` // why the node could not be checked or repaired
 }
 
-// NotSynced is the error for a position that is not known to be durable on a quorum.
+// NotSynced is the error returned when a database's commits could not be confirmed as durable on a quorum.
 type NotSynced struct {
 	Database string
-	Position walstream.Position // the position that the sync waited for
-	Nodes    []string           // the nodes that have Position
-	Reached  walstream.TXID     // highest TXID durable on a quorum; 0 if none is known since this node became primary
-	Err      error
+	Position walstream.Position // the position that was to become durable on a quorum
+	// Nodes names the nodes that are known to have the awaited commits on disk.
+	Nodes []string
+	// Reached is the highest TXID that is durable on a quorum. It is 0 if none is known since this node became
+	// primary.
+	Reached walstream.TXID
+	Err     error
 }
 
-// Error names the nodes that have the awaited position and, if known, the highest TXID that is durable on a
-// quorum.
+// Error returns a message that says which transaction is not durable on a quorum, and which nodes have it. If
+// known, the message includes the highest TXID that a quorum does have.
 func (e *NotSynced) Error() string {
 	have := "no node"
 	if len(e.Nodes) > 0 {

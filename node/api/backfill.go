@@ -11,9 +11,9 @@ import (
 // Backfiller is a source of row changes ([Changes]) that can resend existing rows to a sink, such as a
 // webhook.
 type Backfiller interface {
-	// Backfill requests that all rows of the given tables be sent to the named sink again. It returns once the
-	// request is stored in the cluster state, and requires the primary. Errors: [ErrNotPrimary],
-	// [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], ctx.Err().
+	// Backfill requests that all rows of the given tables be sent again to the named sink, such as a webhook.
+	// It returns once the request is stored in the cluster state. It must be called on the primary. Errors:
+	// [ErrNotPrimary], [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], ctx.Err().
 	Backfill(ctx context.Context, db, sink string, tables []string) error
 }
 
@@ -29,8 +29,9 @@ func (s *Server) backfill(ctx context.Context, r *http.Request) error {
 	return b.Backfill(ctx, r.PathValue("name"), query.Get("sink"), query["table"])
 }
 
-// Backfill requests that all rows of the given tables be sent to the named sink again. The node must be the
-// primary, unless [Client.Forward] is set. Backfill does not wait for the rows to be delivered.
+// Backfill requests that all rows of the given tables be sent again to the named sink (a consumer of row
+// changes, such as a webhook). The node must be the primary, unless [Client.Forward] is set. Backfill does not
+// wait for the rows to be delivered.
 func (c *Client) Backfill(ctx context.Context, db, sink string, tables []string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, databasePath(db, "backfill"),
 		url.Values{"sink": {sink}, "table": tables, "timeout": {timeout.String()}})

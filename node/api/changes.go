@@ -17,37 +17,49 @@ import (
 
 // Change is one event in a stream of row changes.
 type Change struct {
-	ID   string // resume point: a request to any node with this ID continues after this event
-	Type string // kind of event, such as "change", "schema" or "transaction"; empty if the event only advances the ID
-	Data []byte // JSON in Debezium's format; valid only until the next event
+	// ID identifies the event. A client can pass it to any node to resume the stream after this event.
+	ID string
+	// Type is the kind of event, such as "change", "schema" or "transaction". It is empty for a heartbeat,
+	// which carries only an ID.
+	Type string
+	// Data is the event as JSON; a row change uses Debezium's format. The slice is valid only until the next
+	// event.
+	Data []byte
 }
 
 // Changes is a source of row changes.
 type Changes interface {
-	// Changes calls send for each row change after the event whose ID is since, until ctx is done or send
-	// fails. It covers the given tables of db, or all tables if none are given. It calls send as soon as the
-	// request is accepted, and then at least every ten seconds.
+	// Changes streams the row changes of db to the send callback, until ctx is done or the callback fails. It
+	// covers the given tables, or all tables if none are given. The since argument is the ID of the event after
+	// which to start.
 	//
-	// Errors before the first call to send: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid].
-	// A later error, other than a cancellation, reaches the client as an "error" event.
+	// Changes sends a heartbeat, an event with only an ID, once it has accepted the request. It sends another
+	// every ten seconds while the stream is idle.
+	//
+	// Errors before the first event: [ErrUnknownDatabase], [ErrRefused], [ErrNotServed], [ErrInvalid]. A later
+	// error, other than a cancellation, reaches the client as an "error" event.
 	Changes(ctx context.Context, db, since string, tables []string, send func(Change) error) error
 }
 
 // ErrInvalid means that a request is malformed. Status 400.
 var ErrInvalid = errors.New("invalid request")
 
-// ChangesList is the status of a database's change log on one node.
+// ChangesList is the status of one node's log of a database's row changes.
 type ChangesList struct {
-	Bookmark string    `json:"bookmark"` // database position at which the change log ends; empty if there is none yet
-	TXID     string    `json:"txid"`     // TXID of Bookmark, 16 hex digits
+	// Bookmark is the database position up to which row changes have been logged. It is empty if the log does
+	// not exist yet.
+	Bookmark string    `json:"bookmark"`
+	TXID     string    `json:"txid"` // TXID of Bookmark, 16 hex digits
 	Bytes    int64     `json:"bytes"`
 	Since    time.Time `json:"since"` // approximate time of the oldest retained change
 	Error    string    `json:"error,omitempty"`
-	// Receivers lists the sinks to which the changes are sent. It is omitted if there are none.
+	// Receivers lists the sinks, such as webhooks, to which the row changes are sent. It is omitted if there
+	// are none.
 	Receivers []ChangesReceiver `json:"receivers,omitempty"`
 }
 
-// ChangesReceiver is the status of a sink to which the primary sends a database's changes.
+// ChangesReceiver is the status of a sink, such as a webhook, to which the primary sends a database's row
+// changes.
 type ChangesReceiver struct {
 	Name string `json:"name"`
 	URL  string `json:"url"` // the sink's URL, without parts that may be secret
@@ -55,7 +67,7 @@ type ChangesReceiver struct {
 	// if the sink is about to receive all existing rows.
 	ID   string `json:"id"`
 	TXID string `json:"txid"` // TXID of the last acknowledged change, 16 hex digits
-	// Error is the reason, as reported by the primary, why delivery is failing. It is empty if delivery works.
+	// Error is why the primary cannot deliver row changes to this sink. It is empty if no failure is known.
 	Error string `json:"error,omitempty"`
 	Since string `json:"since,omitempty"` // when delivery started failing, RFC 3339
 	// Warning describes a likely mistake in the sink's options that does not stop delivery.
@@ -75,10 +87,13 @@ func (s *Server) changes(w http.ResponseWriter, r *http.Request) {
 	}
 	defer release()
 	query := r.URL.Query()
-	// The header takes precedence, because a reconnecting browser also repeats its original ?since=.
+	// The Last-Event-ID header takes precedence over ?since=, because a reconnecting browser sends the header
+	// and also repeats its original query.
 	since := cmp.Or(r.Header.Get("Last-Event-ID"), query.Get("since"))
 
-	var out *eventStream // nil until the first change arrives, so that errors can still set the status code
+	// Create the stream only when the first event arrives, so that an earlier error can still set the HTTP
+	// status code.
+	var out *eventStream
 	var sendErr error
 	err := s.cfg.Changes.Changes(r.Context(), query.Get("changes"), since, tablesParam(r), func(c Change) error {
 		// Check for a revoked token on every change. Revocation cancels the request's context, but a source
@@ -127,7 +142,8 @@ func (o *eventStream) change(c Change) error {
 		o.buf = append(append(append(o.buf, "data: "...), c.Data...), '\n')
 	}
 	o.buf = append(o.buf, '\n')
-	// Do not flush yet: another row or the event that ends the transaction will follow.
+	// Buffer row changes instead of flushing each one. More events follow a row change, and a later event
+	// flushes the buffer.
 	if c.Type == "change" && len(o.buf) < eventBuffer {
 		return nil
 	}
@@ -137,15 +153,16 @@ func (o *eventStream) change(c Change) error {
 // maxChange is the size limit for one line of a change stream that a client reads.
 const maxChange = 128 << 20
 
-// Changes streams the row changes of the given tables of db to the callback, or those of all tables if none
-// are given. It requires the cluster token or a token with the rule DATABASE:changes. A table that the
-// database does not have causes an event of type "warning".
+// Changes streams the row changes of db to the callback. It covers the given tables, or all tables if none are
+// given. A table that the database does not have causes an event of type "warning". The client needs the
+// cluster token, or a token that the node's --http-sql-token-file lists with DATABASE:changes.
 //
-// The since argument is the event ID or bookmark after which the stream starts. If it is "start", all
-// existing rows come first. If it is empty, the stream starts with the next change.
+// The since argument selects where the stream starts: after an event ID, or after a bookmark (a string that
+// identifies a commit). If it is empty, the stream starts with the next change. If it is "start", or the node
+// cannot resume from that point, all existing rows come first.
 //
-// Changes returns under the same conditions as [Client.Events]. It returns an [*Error] if the node reports
-// that the stream cannot continue.
+// Changes returns under the same conditions as [Client.Events]. It returns an [*Error] if the node reports that
+// the stream cannot continue.
 func (c *Client) Changes(ctx context.Context, db, since string, tables []string, each func(Change) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error

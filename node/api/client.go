@@ -20,16 +20,18 @@ const maxResponse = 64 << 20
 
 // Client sends requests to one node. It is safe for concurrent use.
 type Client struct {
-	Address string       // the node's HTTP address, HOST:PORT
-	Token   string       // the cluster token or one of the node's tokens; required to change the cluster
-	TLS     *tls.Config  // TLS configuration; if nil, the client uses plain HTTP
-	HTTP    *http.Client // if nil, requests use the TLS field, no proxy, and no timeout other than ctx
+	Address string      // the node's HTTP address, HOST:PORT
+	Token   string      // the cluster token or one of the node's tokens; required to change the cluster
+	TLS     *tls.Config // TLS configuration; if nil, the client uses plain HTTP
+	// HTTP is the client that sends the requests. If it is nil, requests use the TLS field, no proxy, and no
+	// timeout other than their context's.
+	HTTP *http.Client
 	// Reserve, if set, returns a fallback token, or "" if there is none. If a request without a token is
 	// rejected, the client retries it with this token.
 	Reserve func() string
-	// TokenFile, if set, is read for every request, and its token is used instead of Token. After a token
-	// rotation, the client can therefore retry rejected requests and resume streams. Token is used if the file
-	// cannot be read.
+	// TokenFile, if set, names a file whose token is used instead of Token. The file is read for every request,
+	// so the client can retry rejected requests and resume streams after a token rotation. Token is used if the
+	// file cannot be read.
 	TokenFile string
 	// Forward asks a node that is not the primary to pass Verify, Rollback, Snapshot, TestArchive, Unregister
 	// and Backfill on to the primary, instead of rejecting them.
@@ -74,9 +76,9 @@ func (c *Client) Ready(ctx context.Context) error {
 	return c.do(ctx, http.MethodGet, "/readyz", nil)
 }
 
-// Wait blocks until the bookmark's commit is visible in the node's database. The returned [*Error] matches
-// [ErrLineLost] if the commit was lost in a failover, and [context.DeadlineExceeded] if the timeout expires
-// first.
+// Wait blocks until a commit is visible in the node's copy of the database. The bookmark argument is the string
+// that identifies the commit. The returned [*Error] matches [ErrLineLost] if the commit was lost in a failover,
+// and [context.DeadlineExceeded] if the timeout expires first.
 func (c *Client) Wait(ctx context.Context, db, bookmark string, timeout time.Duration) (Reached, error) {
 	query := url.Values{"bookmark": {bookmark}, "timeout": {timeout.String()}}
 	return getAs[Reached](ctx, c, databasePath(db, "wait"), query)
@@ -101,8 +103,9 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 	return synced, err
 }
 
-// Verify compares a database across all nodes. The node must be the primary, unless [Client.Forward] is set.
-// If deep is set, each node reads every page from disk and repairs damaged pages.
+// Verify compares a database across all nodes that store it. The node must be the primary, unless
+// [Client.Forward] is set. If the deep argument is true, each node reads every page from disk and repairs
+// damaged pages.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
 	query := timeoutQuery(timeout)
 	if deep {
@@ -139,7 +142,7 @@ func (c *Client) Leave(ctx context.Context, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/leave", timeoutQuery(timeout))
 }
 
-// Remove removes another, dead node from the cluster.
+// Remove removes another node from the cluster. It fails if that node is a voter and is still alive.
 func (c *Client) Remove(ctx context.Context, node string, timeout time.Duration) error {
 	return c.do(ctx, http.MethodPost, "/v1/remove", url.Values{"node": {node}, "timeout": {timeout.String()}})
 }
@@ -195,7 +198,7 @@ func (c *Client) sendWith(ctx context.Context, token string, q request) (*http.R
 	if client == nil {
 		client = &http.Client{
 			Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: c.TLS},
-			// Nodes never redirect, and following a redirect could leak the token.
+			// Do not follow redirects. The client needs none, and following one could leak the token.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
 	}

@@ -12,14 +12,16 @@ import (
 type SQLCall struct {
 	Database string
 	Body     []byte        // a Hrana pipeline or cursor request, as JSON
-	Cursor   bool          // Body is a cursor request
+	Cursor   bool          // true if Body is a cursor request instead of a pipeline
 	Commit   string        // what a commit waits for: "majority" (the default), "archive" or "no"
 	Time     time.Duration // time limit of a transaction; 0 selects the node's default
-	Bookmark string        // if set, reads see at least the commit that this bookmark identifies
+	// Bookmark, if set, identifies a commit that the request's reads must see.
+	Bookmark string
 }
 
-// OpenSQL is like [Client.SQL] but returns the response as a stream without a size limit, which the caller
-// must close. It also returns the bookmark that the response reflects, or "" if the node reports none.
+// OpenSQL is like [Client.SQL] but returns the response as a stream without a size limit. The caller must close
+// the stream. OpenSQL also returns a bookmark, a string that identifies the latest commit that the results
+// reflect. The bookmark is "" if the node reports none.
 func (c *Client) OpenSQL(ctx context.Context, call SQLCall) (response io.ReadCloser, bookmark string, err error) {
 	h := http.Header{headerCommit: {call.Commit}}
 	if call.Time > 0 {

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// maxTokenRetries limits how many times a request is retried with another token: once with the token from
-// [Client.Reserve], and once more in case that token has just been rotated.
+// maxTokenRetries limits how many times a rejected request is retried with another token. Two retries allow one
+// with the fallback token from [Client.Reserve], and one more in case that token has just been rotated.
 const maxTokenRetries = 2
 
 // token returns the token to send with the first attempt at a request.
@@ -47,9 +47,10 @@ func (c *Client) sendRequest(ctx context.Context, q request) (*http.Response, er
 	}
 }
 
-// acrossRotations lets a long-lived connection survive a token rotation, during which the node closes
-// connections that use the old token. It calls attempt once. It calls attempt again each time the connection
-// was lost and the client's token has changed in the meantime.
+// acrossRotations reconnects a long-lived connection after a token rotation, during which the node closes
+// connections that use the old token. The attempt callback makes one connection and reports whether it was
+// lost. acrossRotations calls it again if the connection was lost and the client's token has changed in the
+// meantime.
 func (c *Client) acrossRotations(attempt func() (lost bool, err error)) error {
 	for {
 		token := c.newestToken()

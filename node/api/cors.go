@@ -44,7 +44,8 @@ func (s *Server) allowOrigins(h http.Handler, methods []string) http.Handler {
 			return
 		}
 		header.Set("Access-Control-Allow-Methods", strings.Join(methods, ", "))
-		// Clients add headers of their own, such as their version, so allow all that are requested.
+		// SQL clients add headers of their own, such as their version, so allow every header that the preflight
+		// request lists.
 		header.Set("Access-Control-Allow-Headers", strings.Join(r.Header.Values("Access-Control-Request-Headers"), ", "))
 		header.Set("Access-Control-Max-Age", "600")
 		w.WriteHeader(http.StatusNoContent)

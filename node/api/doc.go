@@ -6,22 +6,23 @@
 //	Prometheus ──────────────┘
 //
 // Reading status needs no token unless the node has read tokens. Requests that change the cluster need
-// "Authorization: Bearer TOKEN" with the cluster token or one of the node's admin tokens ([Access]). The
-// table in Server.routes lists each endpoint's requirement; a route that specifies none gets the strictest.
-// Load balancer probes never need a token. Errors, including those for unknown paths, have the form
-// {"error":"…"} and a status code that identifies their kind.
+// "Authorization: Bearer TOKEN" with the cluster token or one of the node's admin tokens ([Access]). The table
+// in Server.routes lists each endpoint's requirement; a route that specifies none gets the strictest. SQL and
+// the stream of row changes have their own token checks. Load balancer probes never need a token.
 //
-// The check that admits a request is repeated whenever the tokens change, and a request that no longer
-// passes it is cancelled ([Access.Recheck]). SQL gets a short grace period.
+// Errors, including those for unknown paths, have the form {"error":"…"} and a status code that identifies
+// their kind. The SQL endpoints add more fields.
 //
-// With a [Certificate], all endpoints use TLS. The data directory then records the digest of the
-// certificate's public key, and clients on the same host authenticate the node by that digest
-// ([LocalClient]), regardless of the names in the certificate.
+// Whenever the tokens change, the server rechecks the requests in progress and cancels those whose token is no
+// longer valid. [Access.Recheck] describes the exceptions.
 //
-// The package makes no decisions about the cluster and stores no cluster state: every response comes from
-// the [Backend] at the time of the request. It limits the resources that clients can hold: header and body
-// sizes, time, and the number of waiting requests.
+// With a [Certificate], all endpoints use TLS. The data directory then records the digest of the certificate's
+// public key. Clients on the same host authenticate the node by that digest ([LocalClient]), regardless of the
+// names in the certificate.
 //
-// A running node records its address in its data directory ([WriteAddress]), where the command line finds
-// it ([ReadAddress]).
+// The package stores no cluster state: it queries the [Backend] at the time of each request. It limits the
+// resources that clients can hold: header and body sizes, time, and the number of waiting requests.
+//
+// A running node records its address in its data directory ([WriteEndpoint]), where the command line finds it
+// ([ReadEndpoint]).
 package api

@@ -52,8 +52,9 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	out.follow(r.Context(), s.cfg.Events, since)
 }
 
-// lastEventID returns the ID after which the stream starts, by default that of the newest event. The header
-// takes precedence, because a reconnecting browser sends it along with its original query.
+// lastEventID returns the ID of the event after which the stream starts. It uses the Last-Event-ID header if
+// present, then ?since=, and otherwise the end of the log. The header comes first because a reconnecting
+// browser sends it and also repeats its original query.
 func lastEventID(r *http.Request, log *events.Log) (uint64, error) {
 	for _, from := range []struct{ what, text string }{
 		{"header Last-Event-ID", r.Header.Get("Last-Event-ID")}, {"since", r.URL.Query().Get("since")},
@@ -78,8 +79,9 @@ func listParam(r *http.Request, name string) []string {
 	return nil
 }
 
-// tablesParam returns the tables that a request selects. ?table= takes one name, which may contain commas, and
-// can be repeated. It takes precedence over the comma-separated ?tables=.
+// tablesParam returns the tables that a request selects. The parameter ?table= holds one name, which may
+// contain commas, and can be repeated. If it is absent, the names come from the comma-separated parameter
+// ?tables=.
 func tablesParam(r *http.Request) []string {
 	if names := r.URL.Query()["table"]; len(names) > 0 {
 		return names
@@ -93,13 +95,14 @@ type eventWriter struct {
 	types, tables []string // event types and table names to include; nil includes all
 }
 
-// wants reports whether the client has asked for events of type t. Gap events, which report missed events,
-// are always wanted.
+// wants reports whether to send events of type t to the client. It is always true for [events.Gap], which
+// notifies the client that it has missed events.
 func (o *eventWriter) wants(t events.Type) bool {
 	return o.types == nil || t == events.Gap || slices.Contains(o.types, string(t))
 }
 
-// follow writes the events with IDs above since, until ctx is done or a write fails.
+// follow streams the log's events to the client until ctx is done or a write fails. The since argument is the
+// ID of the event after which to start.
 func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64) {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -115,8 +118,9 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// After a gap, continue from this event's ID even if it is lower than since. The client may have
-				// asked for a high ID that this log never assigned.
+				// The log could not resume from the ID that the client asked for. Continue from this event's
+				// ID, even if that moves backward: the client may have asked for a high ID that this log never
+				// assigned.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {
@@ -124,7 +128,9 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 			}
 		}
 		if gap {
-			since = log.Newest() // no event followed the gap, so continue from the end of the log
+			// The log could not resume from the client's ID and returned no events, so continue from the end of
+			// the log.
+			since = log.Newest()
 		}
 		if o.flush() != nil {
 			return
@@ -191,12 +197,12 @@ func (o flushWriter) send(part []byte) error {
 	return errors.Join(err, o.control.Flush())
 }
 
-// Events passes the node's events to the callback, starting after the event whose ID is since. If since is
-// negative, it starts with the next event.
+// Events passes the node's events to the callback. The since argument is the ID of the event after which to
+// start. If it is negative, the stream starts with the next event.
 //
 // Events returns when the request fails, ctx is done, the callback returns an error, or the node closes the
-// stream. In the last case the error is io.EOF or the connection's error. If the stream ends because the
-// token was rotated and the client has the new token, Events resumes automatically.
+// stream. In the last case the error is io.EOF or the connection's error. If the stream ends because the token
+// was rotated and the client has the new token, Events resumes automatically.
 func (c *Client) Events(ctx context.Context, since int64, each func(events.Event) error) error {
 	return c.acrossRotations(func() (lost bool, err error) {
 		var stopped error

@@ -14,8 +14,8 @@ import (
 // responding with 421. It is opt-in because scripts use the 421 to find out whether a host is the primary.
 const headerForward = "Lsnode-Forward"
 
-// forwardable lists the routes that a node passes on to the primary. Sync and register are absent, because
-// they are about the commits and files of the caller's own host.
+// forwardable lists the routes that a follower can forward to the primary. The sync and register routes are
+// absent, because they concern the commits and files of the caller's own host.
 var forwardable = []string{
 	"/v1/databases/{name}/verify",
 	"/v1/databases/{name}/rollback",

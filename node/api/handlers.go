@@ -71,9 +71,9 @@ func (s *Server) replica(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, map[string]any{"node": st.Node, "lag_ms": worstLag(st)})
 }
 
-// replicaProblem returns why the node is unfit for reads, or "" if it is fit. A fit node is a follower that
-// has at least one database and streams all of them. Each database's lag must also be known and at most
-// maxLag, unless maxLag is negative.
+// replicaProblem returns why the node is unfit for reads, or "" if it is fit. A fit node is a follower with at
+// least one database, and all its databases are in the streaming state. Unless maxLag is negative, each
+// database's lag must also be known and at most maxLag.
 func replicaProblem(st Status, maxLag time.Duration) string {
 	if st.Role != RoleFollower {
 		return fmt.Sprintf("%s is %s, not a follower", st.Node, st.Role)

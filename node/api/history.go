@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// History lists the cluster's recorded changes of primary, oldest first.
+// History lists the cluster's most recent changes of primary, oldest first.
 type History struct {
 	Failovers []Failover `json:"failovers"`
 	// Timing lists the most recent changes of the cluster's timing level, oldest first. The level sets the
@@ -15,14 +15,18 @@ type History struct {
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 
-// Failover describes one change of primary. All times are by the new primary's clock.
+// Failover describes one change of primary. At and the times in Timeline are by the new primary's clock.
 type Failover struct {
 	Epoch   uint64 `json:"epoch"`
 	Primary string `json:"primary"` // name of the new primary
 	Was     string `json:"was"`     // name of the previous primary; empty if there was none
-	// Cause is "start", "restart" (the same node became primary again), "switchover", "guard" (the old
-	// primary's guard fenced its databases), "fenced" (the old primary fenced them itself) or "lost" (the old
-	// primary stopped responding).
+	// Cause is the reason for the change of primary:
+	//   - "start": there was no previous primary.
+	//   - "restart": the same node became primary again.
+	//   - "switchover": the old primary handed over its role.
+	//   - "guard": lsnode died or hung on the old primary, and a watchdog process made the databases read-only.
+	//   - "fenced": the old primary made its databases read-only itself, for example after losing its lease.
+	//   - "lost": the old primary disappeared without notice.
 	Cause string    `json:"cause"`
 	At    time.Time `json:"at"` // time of the promotion
 	// OutageMS is how long the cluster accepted no writes, in milliseconds. It runs from the last contact with
@@ -58,17 +62,18 @@ func (f Failover) Find(step string) (time.Time, bool) {
 type Candidate struct {
 	Node      string            `json:"node"`
 	Positions map[string]string `json:"positions"` // maps a database name to the voter's position, as EPOCH/TXID
-	More      int               `json:"more"`      // number of databases omitted from Positions
+	More      int               `json:"more"`      // number of databases omitted from Positions to limit its size
 }
 
 // Quarantined describes commits that a node had but the cluster lost in a failover.
 type Quarantined struct {
-	Node     string    `json:"node"`
-	Database string    `json:"database"`
-	ID       string    `json:"id"` // ID of the quarantine entry on that node
-	Commits  uint64    `json:"commits"`
-	Exact    bool      `json:"exact"` // if false, Commits is a lower bound
-	Found    time.Time `json:"found"`
+	Node     string `json:"node"`
+	Database string `json:"database"`
+	// ID identifies the entry in which the node saved the lost commits, in its quarantine directory.
+	ID      string    `json:"id"`
+	Commits uint64    `json:"commits"`
+	Exact   bool      `json:"exact"` // if false, Commits is a lower bound
+	Found   time.Time `json:"found"`
 }
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
@@ -80,7 +85,7 @@ func (c *Client) History(ctx context.Context) (History, error) {
 	return getAs[History](ctx, c, "/v1/history", nil)
 }
 
-// Killed is the response to a drill that kills the primary.
+// Killed is the response to a failover drill, which kills the primary's process to simulate a crash.
 type Killed struct {
 	Node  string `json:"node"` // name of the killed node
 	Epoch uint64 `json:"epoch"`

@@ -8,23 +8,25 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// jsonReader walks a JSON document without holding all of it in memory. Each callback must consume exactly
-// one value.
+// jsonReader walks a JSON document without holding all of it in memory. A callback that is called for an object
+// key or array index must read exactly that one value.
 type jsonReader struct{ *json.Decoder }
 
-// object calls field for each key of the next value, which must be an object or null.
+// object reads the next value, which must be an object or null. It passes each key to the callback, which must
+// read that key's value.
 func (in jsonReader) object(field func(key string) error) error {
 	return in.container('{', func(int) error {
 		token, err := in.Token()
 		if err != nil {
 			return err
 		}
-		key, _ := token.(string) // the decoder accepts only a string here
+		key, _ := token.(string) // the decoder accepts only a string as an object key
 		return field(key)
 	})
 }
 
-// array calls element for each index of the next value, which must be an array or null.
+// array reads the next value, which must be an array or null. It passes each index to the callback, which must
+// read that element.
 func (in jsonReader) array(element func(index int) error) error { return in.container('[', element) }
 
 func (in jsonReader) container(open json.Delim, each func(index int) error) error {
@@ -38,8 +40,8 @@ func (in jsonReader) container(open json.Delim, each func(index int) error) erro
 	return in.members(each)
 }
 
-// members calls each for every member of the object or array that has just been opened, and consumes the
-// closing delimiter.
+// members reads the rest of an object or array whose opening delimiter has just been read. It calls the
+// callback once per member, and then consumes the closing delimiter.
 func (in jsonReader) members(each func(index int) error) error {
 	for i := 0; in.More(); i++ {
 		if err := each(i); err != nil {
@@ -53,8 +55,8 @@ func (in jsonReader) members(each func(index int) error) error {
 // skip discards the next value.
 func (in jsonReader) skip() error { return in.Decode(new(json.RawMessage)) }
 
-// copy writes the next value to out. It streams the outermost depth levels of nested objects and arrays token
-// by token. Each value that is nested deeper is read into memory whole.
+// copy writes the next JSON value to out. The depth argument is how many levels of nested objects and arrays
+// are streamed token by token. Each value that is nested deeper is read into memory whole.
 func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	if depth == 0 {
 		var value json.RawMessage
@@ -92,9 +94,10 @@ func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	return out.WriteByte(']')
 }
 
-// results walks the response to a pipeline (a batch of SQL requests in libSQL's Hrana protocol). It calls
-// field for each key of a successful request's response, and failed for each failed request. Both get the
-// request's index in the pipeline.
+// results walks the response to a pipeline (a batch of SQL requests in libSQL's Hrana protocol). For a
+// successful request, it passes each key of that request's response to the first callback. For a failed
+// request, it passes the error to the second callback. Both callbacks also get the request's index in the
+// pipeline.
 func (in jsonReader) results(field func(request int, key string) error,
 	failed func(request int, e *hrana.Error) error) error {
 	result := func(request int) error {

@@ -22,12 +22,13 @@ import (
 // node that requires client certificates creates it.
 const clientFile = "http-client.pem"
 
-// LocalClient returns a client for the node that uses dataDir on this host. The client's Token is empty; set
-// it to change the cluster. LocalClient returns the errors of [ReadEndpoint].
+// LocalClient returns a client for the node that uses dataDir on this host. The client's Token is empty; set it
+// to change the cluster. If the node requires a token even to read status, the client falls back to the cluster
+// token in dataDir. LocalClient returns the errors of [ReadEndpoint].
 //
-// With TLS, the client ignores the names in the node's certificate. It checks the public key against the
-// digest in the data directory instead. It rereads that digest for each connection, so it keeps working after
-// the certificate is replaced.
+// With TLS, the client ignores the names in the node's certificate. It checks the public key against the digest
+// in the data directory instead. It rereads that digest for each connection, so it keeps working after the
+// certificate is replaced.
 func LocalClient(dataDir string) (*Client, error) {
 	e, err := ReadEndpoint(dataDir)
 	if err != nil {

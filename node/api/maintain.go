@@ -10,23 +10,23 @@ import (
 // Maintenance is the set of maintenance operations on a running cluster. Its methods are safe for
 // concurrent use.
 type Maintenance interface {
-	// Pause disables automatic failover: until Resume is called, only the most recent primary can be promoted.
-	// A switchover is still possible. Pause may be called on any node. Errors: ErrNoPrimary (no quorum
-	// responds), ctx.Err().
+	// Pause disables automatic failover until Resume is called. Meanwhile only the most recent primary can be
+	// promoted, unless it has been removed from the cluster. A switchover is still possible. Pause may be
+	// called on any node. Errors: ErrNoPrimary (no quorum responds), ctx.Err().
 	Pause(ctx context.Context) error
 
 	// Resume re-enables automatic failover. It may be called on any node and returns the same errors as Pause.
 	Resume(ctx context.Context) error
 
 	// Register starts replicating the database at path, and returns once its commits are being captured. A
-	// database that was unregistered earlier resumes from its previous position. Register requires the primary.
-	// Errors: ErrNotPrimary, ErrRefused (the name or path is in use, or the file cannot be captured),
-	// ctx.Err(). After an error the database is not registered.
+	// database that was unregistered earlier resumes from its previous position. Register must be called on the
+	// primary. Errors: ErrNotPrimary, ErrRefused (the name or path is in use, or the file cannot be
+	// replicated), ctx.Err(). If Register fails partway, it tries to undo the registration.
 	Register(ctx context.Context, db, path string) error
 
-	// Unregister stops replication of a database on all nodes, and returns once this node has stopped. The
-	// files remain in place and are fenced, including the primary's. Unregister requires the primary. Errors:
-	// ErrNotPrimary, ErrUnknownDatabase, ctx.Err().
+	// Unregister stops replication of a database on all nodes, and returns once this node has closed the
+	// database. The files remain in place and are read-only, even on the primary. Unregister must be called on
+	// the primary. Errors: ErrNotPrimary, ErrUnknownDatabase, ctx.Err().
 	Unregister(ctx context.Context, db string) error
 
 	// Reseed makes a follower, given by name or ID, compare every page of its replicas with the primary's and
@@ -35,10 +35,10 @@ type Maintenance interface {
 	// reported an error, for example because it is not a follower), a connection error, ctx.Err().
 	Reseed(ctx context.Context, node string) error
 
-	// RotateToken replaces the cluster token and returns once every node accepts only the new one, except for
-	// nodes that [Rotate].Force skipped. If r.Cancel is set, it cancels the rotation in progress instead. It
-	// may be called on any node. Errors: ErrRefused, ErrNoPrimary, ctx.Err(). The rotation continues in the
-	// background if ctx ends first.
+	// RotateToken replaces the cluster token and returns once every node accepts only the new one. With
+	// r.Force, it skips unresponsive nodes. With r.Cancel, it cancels the rotation in progress instead. It may
+	// be called on any node. Errors: ErrRefused, ErrNoPrimary, ctx.Err(). A rotation that has started continues
+	// in the background if ctx ends first.
 	RotateToken(ctx context.Context, r Rotate) (Rotated, error)
 }
 
@@ -48,8 +48,9 @@ type Pause struct {
 	By    string `json:"by"`    // name of the node that received the request
 }
 
-// addMaintenanceRoutes calls add with the path and handler of each of these endpoints: pause, resume,
-// reseed, leave, register, unregister and backfill. On success, each responds with an empty JSON object.
+// addMaintenanceRoutes passes the path and handler of each of these endpoints to the callback: pause, resume,
+// reseed, leave, register, unregister and backfill. On success, each endpoint responds with an empty JSON
+// object.
 func (s *Server) addMaintenanceRoutes(add func(path string, h http.HandlerFunc)) {
 	act := func(path string, do func(ctx context.Context, r *http.Request) error) {
 		add(path, func(w http.ResponseWriter, r *http.Request) {

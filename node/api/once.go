@@ -16,12 +16,15 @@ import (
 
 // Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	ID        string   // identifies the run, for example a release name; hosts that pass the same ID share one run
+	// ID names the task, for example after a release. The command runs once for all hosts that pass the same
+	// ID.
+	ID        string
 	Command   string   // the command, for display
 	Digest    string   // digest of the full command, to detect an ID that is reused for a different command
 	Databases []string // databases that the command changes; empty means all
-	Retry     bool     // run the command again even if an earlier attempt failed or was interrupted after changing data
-	UnderExec bool     // the caller is part of the application that the node runs with --exec
+	// Retry runs the command again even if an earlier, unsuccessful attempt changed the databases.
+	Retry     bool
+	UnderExec bool // the caller is part of the application that the node runs with --exec
 }
 
 // Values of OnceStep.Step: the node's instructions to a client that has asked to run a command.
@@ -29,44 +32,49 @@ const (
 	OnceWaiting = "waiting" // keep waiting; Text gives the reason
 	OnceRun     = "run"     // run the command now and report the result with [Client.EndOnce]
 	OnceStop    = "stop"    // stop the running command, because it can no longer write to the databases
-	OnceDone    = "done"    // the command has run, and this node has its commits
-	OnceFailed  = "failed"  // the command failed or was interrupted on some host, or it cannot be run; Text gives the reason
+	OnceDone    = "done"    // the command has succeeded, and this node has the changes that it made
+	// OnceFailed means that the command failed or was interrupted on some host, or that it cannot be run. The
+	// step's Text gives the reason.
+	OnceFailed = "failed"
 )
 
-// OnceStep is one message that the node streams to a client that has asked to run a command once. Any step
-// other than OnceWaiting and OnceRun ends the stream.
+// OnceStep is one message that the node streams to a client that wants to run a command once per cluster. Any
+// step other than OnceWaiting and OnceRun ends the stream.
 type OnceStep struct {
 	Step    string `json:"step"`
 	Text    string `json:"text,omitempty"`    // human-readable description
 	Attempt uint64 `json:"attempt,omitempty"` // attempt number, set for OnceRun
-	// Points maps each database's name to its TXID before the command ran. Rolling back to that TXID undoes
-	// the command.
-	Points    map[string]string `json:"points,omitempty"`
-	Bookmarks map[string]string `json:"bookmarks,omitempty"` // maps a database name to its position after the command ran
-	// Since is the command's start time. It is the rollback target if there are too many databases to list in
-	// Points.
+	// Points maps each database's name to its TXID before the run-once command, such as a migration, started.
+	// Rolling the database back to that TXID undoes the command.
+	Points map[string]string `json:"points,omitempty"`
+	// Bookmarks maps each database's name to its position after the run-once command succeeded.
+	Bookmarks map[string]string `json:"bookmarks,omitempty"`
+	// Since is when the run-once command, such as a migration, started. Rolling the databases back to this time
+	// undoes the command. Since is set only if there are too many databases to list a TXID for each.
 	Since time.Time `json:"since,omitzero"`
 }
 
-// OnceEnd reports the result of a command.
+// OnceEnd reports the result of a command that runs once per cluster, such as a migration.
 type OnceEnd struct {
-	ID        string
-	Attempt   uint64
-	Status    int      // exit status; 0 means success
-	Databases []string // the same as in the Once request
+	ID      string
+	Attempt uint64
+	Status  int // exit status; 0 means success
+	// Databases lists the databases that the command changes, as in [Once].Databases. Empty means all.
+	Databases []string
 }
 
-// OnceRunner is a [Backend] that coordinates run-once commands. Both methods may be called at any time, on
-// any node.
+// OnceRunner is a [Backend] that coordinates commands that must run only once in the cluster, such as
+// migrations.
 type OnceRunner interface {
-	// Once coordinates one client's request to run a command. It passes every step, including the final one,
-	// to tell. It blocks while the client runs the command on this host. If ctx is done, Once assumes that
-	// this client is gone. Errors: ErrRefused, ctx.Err().
+	// Once coordinates one client's request to run a command once in the cluster. It passes each instruction
+	// for the client to the callback. It blocks while the client runs the command on this host. If ctx is done,
+	// Once assumes that the client is gone. Errors: ErrRefused, ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
-	// EndOnce records the result of a command that Once told this host to run, and returns the bookmarks of its
-	// commits by database. Errors: ErrRefused, ErrNotPrimary, ErrNotServed, ctx.Err(). After an error the
-	// attempt does not count as successful.
+	// EndOnce records the result of a command that this host was instructed to run by [OnceRunner.Once]. If the
+	// command succeeded, EndOnce returns each database's position afterward, keyed by database name, unless
+	// there are too many databases. Errors: ErrRefused, ErrNotPrimary, ErrNotServed, ctx.Err(). After an error,
+	// the caller must not assume that the result was recorded.
 	EndOnce(ctx context.Context, e OnceEnd) (map[string]string, error)
 }
 
@@ -99,9 +107,10 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// After the client is told to run the command, revoking its token must not end this stream, because
-			// that would abort a migration halfway. The exemption grants no access. The open stream only signals
-			// that the command is still running, and reporting the result requires a valid token again.
+			// Once the client is told to run the command, stop checking this request's token. Otherwise
+			// revoking the token would end the stream and abort a migration halfway. This is safe: the open
+			// stream only signals that the command is still running. Reporting the result takes a new request
+			// with a valid token.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -126,7 +135,7 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 			err = out.send([]byte{'\n'})
 		case runErr := <-ended:
 			if runErr != nil && ctx.Err() == nil && !errors.Is(runErr, ErrRevoked) {
-				// a write error cannot be reported to the client
+				// Ignore a write error, which could not be reported to the client.
 				_ = out.writeLine(OnceStep{Step: OnceFailed, Text: runErr.Error()})
 			}
 			return
@@ -150,7 +159,8 @@ func (o flushWriter) writeLine(v any) error {
 
 // OnceEnded is the response to an [OnceEnd] request.
 type OnceEnded struct {
-	Bookmarks map[string]string `json:"bookmarks"` // maps a database name to its position after the command ran
+	// Bookmarks maps each database's name to its position after the run-once command succeeded.
+	Bookmarks map[string]string `json:"bookmarks"`
 }
 
 func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
@@ -170,12 +180,12 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Once asks the node to coordinate a command that must run only once in the cluster, and passes every step
-// of the response to the callback. It returns nil after the final step, even if that step is OnceFailed.
+// Once asks the node to coordinate a command that must run only once in the cluster, and passes every step of
+// the response to the callback. It returns nil after OnceDone, OnceFailed or OnceStop.
 //
-// Once returns an error if the request or the callback fails, ctx is done, a step cannot be decoded, or the
-// node disconnects (io.EOF or the connection's error). It also cancels the request and returns an error if
-// the node sends nothing for 30 seconds (onceIdleTimeout).
+// Once returns an error if the request or the callback fails, ctx is done, or a step cannot be decoded. It
+// returns io.EOF or the connection's error if the node closes the stream, as the node also does after
+// [Client.EndOnce]. If the node sends nothing for 30 seconds, Once cancels the request and returns an error.
 func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -214,7 +224,9 @@ func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) 
 	}
 }
 
-// EndOnce reports the result of a run-once command, and returns the bookmarks of its commits by database.
+// EndOnce reports the exit status of a command that runs once per cluster, such as a migration. If the command
+// succeeded, EndOnce returns each database's position afterward, keyed by database name. The map is empty if
+// there are too many databases to list.
 func (c *Client) EndOnce(ctx context.Context, e OnceEnd, timeout time.Duration) (map[string]string, error) {
 	query := url.Values{
 		"id": {e.ID}, "attempt": {strconv.FormatUint(e.Attempt, 10)}, "status": {strconv.Itoa(e.Status)}, "db": e.Databases,

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Overview is the data shown on the web page: the responding node's status, and the status recently
+// Overview is the data shown on the status web page: the responding node's status, and the status recently
 // reported by the other nodes.
 type Overview struct {
 	Status     Status         `json:"status"`
@@ -26,8 +26,10 @@ type NodeOverview struct {
 // Lag is a time series of a node's replication lag over the last few minutes. Each sample is the maximum
 // over the node's databases.
 type Lag struct {
-	StepMS int       `json:"step_ms"` // interval between samples
-	MS     []float64 `json:"ms"`      // lag in milliseconds, newest last; -1 marks a missing sample, as on the primary
+	StepMS int `json:"step_ms"` // interval between samples
+	// MS holds the lag samples in milliseconds, newest last. A sample is -1 if the node had no lag to measure,
+	// for example because it was the primary.
+	MS []float64 `json:"ms"`
 }
 
 // Restorable is the time range to which the archive can restore a database. It may be slightly out of date.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 )
 
-// ErrRevoked is the cause with which a request's context is cancelled when the request's token is rotated or
+// ErrRevoked is the cause with which a request's context is canceled when the request's token is rotated or
 // removed.
 var ErrRevoked = errors.New("the token of this request was rotated or removed; repeat the request with a valid token")
 
@@ -16,9 +16,11 @@ type authorization struct {
 	revoke func()      // ends the request or transaction; must not block
 }
 
-// watch calls valid now and whenever the tokens change. The first time that valid returns false, it calls
-// revoke; this can happen before watch returns. Calling release stops the checks. If release returns true,
-// revoke has not been called and never will be.
+// watch checks a request's token immediately and whenever the tokens change, using the first callback. The
+// first time that the check fails, watch calls the second callback, possibly before watch returns.
+//
+// The returned function stops the checks. If that function returns true, the second callback has not been
+// called and never will be.
 func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	auth := &authorization{valid: valid, revoke: revoke}
 	a.active.Store(auth, struct{}{})
@@ -26,9 +28,10 @@ func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	return func() bool { return a.remove(auth) }
 }
 
-// Recheck checks the token of every request and SQL transaction in progress, and ends those whose token is
-// no longer valid. SQL gets a grace period. Operations that change the cluster, and run-once commands, are
-// not interrupted once they have started.
+// Recheck checks the token of every request and SQL transaction in progress, and ends those whose token is no
+// longer valid. SQL statements and transactions get a few seconds to finish first. Most administrative
+// operations, such as a switchover, are not interrupted once they have started. Neither is a command that
+// "lsnode once" is running.
 //
 // Call Recheck after the result of [Config.Tokens] has changed. [Access.Set] calls it automatically.
 func (a *Access) Recheck() {
@@ -52,8 +55,9 @@ func (a *Access) remove(auth *authorization) bool {
 // releaseKey is the context key for the function that stops a request's token from being rechecked.
 type releaseKey struct{}
 
-// whileValid returns a context that is cancelled with [ErrRevoked] if the tokens change and the valid
-// function then returns false. The caller must call the returned function when the request ends.
+// whileValid returns a context that is canceled with [ErrRevoked] when the request's token is no longer valid.
+// It uses the callback to check the token whenever the tokens change. The caller must call the returned
+// function when the request ends.
 func (a *Access) whileValid(ctx context.Context, valid func() bool) (_ context.Context, done func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := a.watch(valid, func() { cancel(ErrRevoked) })
@@ -70,7 +74,7 @@ func exempt(ctx context.Context) bool {
 	return !watched || release()
 }
 
-// revoked reports whether ctx was cancelled because the request's token is no longer valid.
+// revoked reports whether ctx was canceled because the request's token is no longer valid.
 func revoked(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrRevoked) }
 
 // rejectRevoked responds with 401 and returns true if the request's token is no longer valid. Clients repeat the

@@ -14,11 +14,13 @@ import (
 
 // Point identifies a past state of a database. Exactly one of TXID and Time must be set.
 type Point struct {
-	TXID walstream.TXID // the state right after this commit
-	Time time.Time      // the state after the newest commit at or before this time
+	TXID walstream.TXID // selects the state right after this commit
+	// Time selects the newest state that the archive can restore and that was committed at or before this time.
+	Time time.Time
 	// Before selects the nearest earlier point if the archive cannot restore the exact one.
 	Before bool
-	// Exact rejects a Time that falls between two restore points, instead of selecting the earlier one.
+	// Exact makes the request fail if the state selected by Time may lack commits that were made before that
+	// time. Without Exact, that earlier state is used.
 	Exact bool
 }
 
@@ -68,13 +70,13 @@ func parsePoint(query url.Values) (p Point, err error) {
 type RolledBack struct {
 	Database string `json:"database"`
 	From     string `json:"from"`     // TXID before the rollback; in a preview, the current TXID
-	To       string `json:"to"`       // TXID whose content was restored
-	Time     string `json:"time"`     // commit time of To, RFC 3339
+	To       string `json:"to"`       // TXID of the earlier state that was restored
+	Time     string `json:"time"`     // commit time of the restored state, RFC 3339
 	TXID     string `json:"txid"`     // TXID of the rollback transaction; empty in a preview
 	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
 	Pages    int    `json:"pages"`    // number of pages that the rollback changed
-	// Warning is set if the restored content may lack commits made before the requested time. It names the
-	// restore points before and after that time, or an archive destination that did not respond.
+	// Warning is set if the restored content may be older than requested. It names the restore points before
+	// and after the requested time, or an archive destination that did not respond.
 	Warning string `json:"warning,omitempty"`
 	// Exact confirms that the node enforced [Point.Exact]. Earlier versions ignore that option.
 	Exact bool `json:"exact,omitempty"`

@@ -14,23 +14,25 @@ import (
 type Rotate struct {
 	// Token is the new token. If it is empty and a rotation is in progress, that rotation continues. If it is
 	// empty otherwise, a random token is generated.
-	Token  string
-	Force  bool // proceed without unresponsive members, which must be given the new token manually
-	Cancel bool // cancel the rotation in progress instead; possible until a node uses the new token
+	Token string
+	Force bool // proceed without unresponsive members, which must be given the new token manually
+	// Cancel cancels the rotation in progress instead of starting one. That is possible only until the nodes
+	// begin to use the new token.
+	Cancel bool
 }
 
-// Rotated is the response to a token rotation. Every node, except those in Left, now accepts only the token
-// identified by KeyID.
+// Rotated is the response to a rotation of the cluster token. Every node now accepts only the token identified
+// by KeyID, except for the skipped nodes listed in the Left field.
 type Rotated struct {
 	KeyID string `json:"key_id"`
 	// Left names the members that the rotation skipped.
 	Left      []string `json:"left,omitempty"`
-	Cancelled bool     `json:"cancelled,omitempty"` // the rotation was cancelled and the token is unchanged
+	Cancelled bool     `json:"cancelled,omitempty"` // the rotation was canceled and the token is unchanged
 }
 
 // Token is the status of the cluster token on one node. It contains no secret.
 type Token struct {
-	KeyID    string    `json:"key_id"`          // key ID of the token that this node uses, 16 hex digits
+	KeyID    string    `json:"key_id"`          // non-secret identifier of this node's token, 16 hex digits
 	Error    string    `json:"error,omitempty"` // set if the other nodes reject the token
 	Rotation *Rotation `json:"rotation,omitempty"`
 }
@@ -44,13 +46,14 @@ type Rotation struct {
 	To    string `json:"to"`    // key ID of the new token
 	Since string `json:"since"` // when the rotation started, RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
-	// Waiting names the members that have not completed the current phase.
+	// Waiting names the members that have not completed the current phase of the rotation.
 	//
-	// Archive is true while the rotation waits for the archive's owner record to be updated for the new token.
-	// That record identifies the cluster that owns the archive.
+	// The next field, Archive, is true while the rotation waits for the archive. The archive stores a record of
+	// which cluster owns it, and that record must be updated for the new token.
 	Waiting []string `json:"waiting"`
 	Archive bool     `json:"archive,omitempty"`
-	// ArchiveError is why the archive's owner record cannot be updated. Only the primary sets it.
+	// ArchiveError is why the primary cannot update the archive's record of which cluster owns it. Only the
+	// primary sets this field.
 	ArchiveError string `json:"archive_error,omitempty"`
 }
 
