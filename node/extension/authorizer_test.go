@@ -40,8 +40,9 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// A connection that has read a fenced (read-only) replica can write once the file is unfenced, even if an
-// authorizer denies pragmas. Its writes do not ask the node for its role.
+// A connection that has read a read-only replica can write once the file becomes writable, even if an SQLite
+// authorizer denies pragmas. The test also checks that the extension does not query the node's role for these
+// writes.
 func TestPragmasForbidden(t *testing.T) {
 	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
@@ -65,9 +66,11 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// If a commit is not confirmed, the error message gives the reason. If an authorizer denies SQL functions,
-// the message must not be a misleading "not authorized". The message matters because go-sqlite3 reports only
-// a generic SQLITE_ERROR code for such a commit.
+// If the node cannot confirm that a commit reached a quorum, the commit's error message gives the reason. The
+// message matters because go-sqlite3 reports only the generic code SQLITE_ERROR.
+//
+// The extension sets the message by calling an SQL function. If an SQLite authorizer denies that call, the
+// commit must not fail with a misleading "not authorized".
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

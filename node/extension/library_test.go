@@ -57,7 +57,8 @@ func (a *scriptedNode) lapse() {
 	a.regainedAt = dbfile.Clock()
 }
 
-// onNextConfirm sets a callback that the next Confirm runs. Confirm returns the callback's error.
+// onNextConfirm sets a callback to run once, in the next Confirm call that would otherwise succeed. That call
+// returns the callback's error.
 func (a *scriptedNode) onNextConfirm(next func() error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -172,8 +173,9 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// The backup API commits without a statement, so the next statement must wait for that commit. That
-// statement fails if the node has lost the primary role in between.
+// SQLite's backup API commits without running a statement. The extension therefore waits for the node to
+// confirm that commit at the end of the next statement. That statement fails if the node has lost and regained
+// the primary role in between.
 func TestBackupIntoDatabase(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -238,8 +240,9 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during it,
-// even if the application has replaced the extension's SQLite trace callback.
+// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during it. The
+// extension normally learns when a commit started from its SQLite trace callback. Here the application has
+// replaced that callback.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -258,8 +261,9 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync() also waits for commits to attached databases. If a commit can never be confirmed,
-// lsnode_sync() keeps failing until the connection commits again.
+// lsnode_sync() also waits for the node to confirm commits to attached databases. If the node can never confirm
+// such a commit, repeated calls keep failing. The connection's next commit clears that failure, because the
+// application has already been informed of it.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -283,9 +287,10 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// The extension switches a new database on the primary to WAL mode before its first commit, because SQLite
-// calls the WAL hook only in that mode. The page size, auto_vacuum and encoding settings are preserved. The
-// journal mode is left alone on a follower, without a node, or after lsnode_commit_waits('no').
+// The extension switches a new database on the primary to WAL mode before its first commit. It waits for
+// commits in SQLite's WAL hook, which runs only in that mode. The page size, auto_vacuum and encoding settings
+// are preserved. The journal mode is left alone on a follower, after lsnode_commit_waits('no'), and by default
+// if there is no node.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -23,7 +23,8 @@ func execConn(t *testing.T, replicated bool, setup string) simpleConn {
 	return db
 }
 
-// A statement has the same effect through lsnode_exec, with or without a node, as on the calling connection.
+// lsnode_exec honors the calling connection's pragma settings: a statement has the same effect as if the
+// connection ran it directly. This holds whether or not a node replicates the database.
 func TestExecUsesCallersSettings(t *testing.T) {
 	const schema = `CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent VALUES(1);
 		CREATE TABLE child(id REFERENCES parent ON DELETE CASCADE, name CHECK(name <> '')); INSERT INTO child VALUES(1, 'a');
@@ -73,7 +74,8 @@ func TestExecRejectsInvalidUTF8(t *testing.T) {
 			t.Errorf("%s: %v", sql, err)
 		}
 	}
-	// The workaround that the error suggests stores the bytes unchanged.
+	// The "not valid UTF-8" error suggests passing the text as a blob and casting it. Check that this stores
+	// the bytes unchanged.
 	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(CAST(? AS TEXT))', x'e9')"); err != nil {
 		t.Fatal(err)
 	}

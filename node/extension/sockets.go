@@ -15,13 +15,13 @@ import (
 const (
 	// reconcileInterval is how often to check for databases that need a socket opened or removed.
 	reconcileInterval = time.Second
-	// permissionRounds is the number of Reconcile calls between two updates of a socket's permissions, once its
-	// database file exists.
+	// permissionRounds is how often a socket's permissions are copied from its database file: once in this many
+	// Reconcile calls. While the file does not exist, every call checks for it.
 	permissionRounds = 30
 )
 
-// Sockets maintains a [Server] and its socket for each of a node's databases. It is not safe for concurrent
-// use.
+// Sockets maintains one Unix socket and one [Server] per database, through which the SQLite extension lsnode.so
+// reaches the node. It is not safe for concurrent use.
 type Sockets struct {
 	node    Node
 	set     *catalog.Set
@@ -45,8 +45,9 @@ func NewSockets(node Node, set *catalog.Set, log *slog.Logger) *Sockets {
 		failed: map[string]string{}}
 }
 
-// Run serves the sockets until ctx is canceled. It leaves the socket files in place, so that the extension
-// reports later commits as unconfirmed instead of treating the database as unreplicated.
+// Run serves the sockets until ctx is canceled. It does not delete the socket files when it returns, because
+// the SQLite extension lsnode.so takes a missing socket to mean that the database is not replicated. With the
+// file in place, the extension reports an error for commits that the stopped node cannot confirm.
 func (a *Sockets) Run(ctx context.Context) error {
 	defer a.all.Wait()
 	tick := time.NewTicker(reconcileInterval)
@@ -65,8 +66,9 @@ func (a *Sockets) Run(ctx context.Context) error {
 	}
 }
 
-// RemoveAll deletes the sockets of the node's databases that an earlier run left behind. Otherwise an
-// application's commits would wait for a response that never comes.
+// RemoveAll deletes the socket files that an earlier run left beside the node's databases. The node calls it
+// when extension support is off. Otherwise an application that loads lsnode.so would wait at each commit for a
+// response that never comes.
 func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Lookup(name); ok {
@@ -97,8 +99,9 @@ func (a *Sockets) Reconcile(ctx context.Context) {
 			s.fileExists, err = s.SyncPermissions()
 		}
 		if s != nil && errors.Is(err, fs.ErrNotExist) {
-			// The socket was deleted, for example by "rm app.db*". New connections would treat the database as
-			// unreplicated.
+			// The database's socket file was deleted, for example by "rm app.db*". Create it again: without it,
+			// lsnode.so in a new SQLite connection assumes that the database is not replicated, and does not
+			// wait for commits.
 			s.cancel()
 			delete(a.open, name)
 			_, err = a.listen(ctx, name, d.Path)

@@ -28,8 +28,8 @@ var flags = []string{
 	"-nostdlib",
 }
 
-// BuiltName returns the file name of the embedded library for a GOARCH. The name includes a digest of the
-// source, so that a stale build is never used.
+// BuiltName returns the file name of the embedded library for a GOARCH. The name includes a digest of the C
+// source, so that a library built from other source is not used.
 func BuiltName(arch string) string {
 	h := sha256.New()
 	for _, name := range sources() {

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// The function table indexes and numeric constants in sqlite.h match SQLite's own headers.
+// The indexes into SQLite's extension function table, and the SQLITE_ constants, in sqlite.h match SQLite's own
+// headers.
 func TestSQLiteHeader(t *testing.T) {
 	if _, err := exec.LookPath("cc"); err != nil {
 		t.Skip("there is no C compiler")

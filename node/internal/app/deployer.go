@@ -72,7 +72,8 @@ func (d *Deployer) Handle() {
 	})
 }
 
-// handle registers a method that only members may call. The method continues if its caller disconnects.
+// handle registers an RPC method that only cluster members may call. The serve function gets no context, so it
+// continues if the caller disconnects.
 func (d *Deployer) handle(method string, serve func(body []byte) (any, error)) {
 	d.app.Cluster.Server.Handle(method, func(_ context.Context, from string, body []byte) (any, error) {
 		if _, member := d.app.Cluster.State().Nodes[from]; !member {
@@ -129,7 +130,7 @@ func (d *Deployer) ask(ctx context.Context, node, method string, req any) (hasAp
 func (d *Deployer) Restart(ctx context.Context, node string, req rollout.Restart) (result rollout.Result, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { // ends with ctx
+	go func() { // This goroutine exits when ctx is done.
 		for backoff.Sleep(ctx, time.Second) {
 			if !d.alive(node) {
 				cancel(errors.New("the node no longer responds"))

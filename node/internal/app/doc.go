@@ -1,16 +1,17 @@
 // Package app connects a node to the application that uses its databases.
 //
-// [Supervisor] runs the application as a child process (package child), either all the time or only while
-// the node is primary. [Proxies] runs the HTTP proxies in front of the application (package proxy) and
-// tells them which node is primary and which commits are visible locally.
+// [Supervisor] runs the application as a child process (package child), either all the time or only while the
+// node is primary. [Proxies] runs the HTTP proxies in front of the application (package proxy) and tells them
+// which node is primary and which commits are visible locally.
 //
 // A term is one period during which this node is primary; its epoch identifies it. If the application is
 // configured to start or restart with each term, the proxies send it write requests only after it has been
 // started for the current term.
 //
-// If the application exits on its own, the node stops, unless Config.ExecSupervise is set. The application is
-// then restarted with back-off, and a primary whose application keeps failing hands its role over.
+// If the application exits on its own, the node normally stops; package child lists the exceptions. With
+// Config.ExecSupervise, the application is instead restarted with back-off, and a primary whose application
+// keeps failing tries to hand its role over.
 //
-// [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, restarts the
-// application with the settings that the configuration has now, and waits for its health check.
+// [Deployer] serves "lsnode restart-app" (package rollout). On each host it drains the proxies, rereads the
+// configuration, restarts the application, and waits until it is healthy.
 package app

@@ -27,8 +27,8 @@ const (
 // healthCheck determines whether an application that has been started is ready for requests.
 type healthCheck struct {
 	url string // empty if the application's address is unknown
-	// anyResponse accepts every HTTP response. An open port alone proves little, because servers such as
-	// gunicorn listen before they have loaded the application.
+	// anyResponse makes any HTTP response count as healthy, whatever its status. A response is still required,
+	// because servers such as gunicorn open their port before they have loaded the application.
 	anyResponse bool
 }
 
@@ -63,20 +63,24 @@ func (h healthCheck) probe(ctx context.Context) error {
 	return nil
 }
 
-// health is the result of the health checks of one run of the application, that is, of one process.
+// health is the result of the health checks of one application process.
 type health struct {
-	run   uint64    // the [child.State.Run] that was checked
-	since time.Time // when the run became healthy; zero if it has not
-	err   error     // why the last check failed
+	// run identifies the application process that was checked. It is that process's start number,
+	// [child.State.Run].
+	run uint64
+	// since is when the application process became healthy, or zero if it has not.
+	since time.Time
+	// err is why the latest health check failed, or nil once the application process is healthy.
+	err error
 }
 
-// isHealthy reports whether the run that s describes is alive and has passed its health check.
+// isHealthy reports whether the application process that s describes is alive and has passed its health check.
 func (h health) isHealthy(s child.State) bool {
 	return s.PID != 0 && h.run == s.Run && !h.since.IsZero()
 }
 
-// watchHealth checks each run of the application until it is healthy for the first time. It does not monitor
-// a healthy application. It returns when ctx is done.
+// watchHealth checks each new application process until it is healthy for the first time. It does not monitor a
+// healthy application. It returns when ctx is done.
 func (a *Supervisor) watchHealth(ctx context.Context) {
 	for checked := uint64(0); ; {
 		s, changed := a.child.State()
@@ -93,12 +97,15 @@ func (a *Supervisor) watchHealth(ctx context.Context) {
 	}
 }
 
-// checkRun polls the application process that s describes until it is healthy or has exited. If the process
-// is on trial (started by "lsnode restart-app") and stays up for settleTime more, checkRun confirms it.
+// checkRun polls the application process that s describes until it is healthy or has exited. If no health check
+// applies, the process counts as healthy immediately.
+//
+// After "lsnode restart-app", the process must also stay up for another settleTime. checkRun then marks the
+// restart as successful.
 func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // ends with ctx
+	go func() { // This goroutine cancels ctx when the application process exits or is told to stop.
 		defer cancel()
 		for ctx.Err() == nil {
 			now, changed := a.child.State()
@@ -112,8 +119,9 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// Probe only during a restart, with --exec-supervise, or with a configured health URL. With plain --exec,
-	// the application must not get requests that the operator did not ask for.
+	// Check the application's health only in three cases: "lsnode restart-app" has restarted it,
+	// --exec-supervise is set, or a health URL is configured. With plain --exec, the application must not get
+	// requests that the operator did not ask for.
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {
@@ -131,8 +139,9 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	}
 }
 
-// probe checks the application's health once. Without a URL to check, it waits for settleTime instead. It
-// then returns errInOnce if the application was in a "lsnode once" call during that time, and nil otherwise.
+// probe checks the application's health once. Without a URL to check, it waits for settleTime and assumes that
+// the application is healthy. The exception is an application that was in a "lsnode once" call during that
+// wait, typically for a migration. It has not finished starting, so probe returns errInOnce.
 func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
 	if check.url != "" {
 		return check.probe(ctx)

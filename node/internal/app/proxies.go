@@ -100,9 +100,9 @@ func (p *Proxies) StopWrites(ctx context.Context) {
 	p.drain(ctx)
 }
 
-// restartDrainTimeout limits how long a restart of the application waits for the requests in flight. New
-// requests may have to wait meanwhile, so this is well below the default limit on their wait
-// ([proxy.Rules.Hold]).
+// restartDrainTimeout limits how long a restart of the application waits for the requests in flight. The
+// proxies may hold new requests meanwhile, by default for up to 10 seconds ([proxy.Rules.Hold]). This timeout
+// must stay well below that limit.
 const restartDrainTimeout = 5 * time.Second
 
 // Drain stops passing requests to the local application until resume is called, and waits up to
@@ -208,8 +208,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// Set Unknown on the primary: its readers can see a commit before lsnode has read it from the WAL, so the
-	// positions below may be too old.
+	// On the primary, readers can see a commit before lsnode has read it from the WAL. The positions collected
+	// below may therefore be older than what a client has seen. The Unknown field reports this to the proxy.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

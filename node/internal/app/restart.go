@@ -30,7 +30,8 @@ func programOf(cfg config.Config, env []string) child.Program {
 }
 
 // reread loads the configuration again, and returns it with the application command that it describes. It
-// fails if the configuration has changed in a way that requires restarting lsnode itself.
+// rejects two changes that require restarting lsnode itself: adding or removing the application, and changing
+// its proxies.
 func (a *Supervisor) reread() (cfg config.Config, _ child.Program, err error) {
 	if cfg = *a.Config; cfg.Reread != nil {
 		if cfg, err = cfg.Reread(); err != nil {
@@ -65,12 +66,12 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 	return a.child != nil, err
 }
 
-// Restart rereads the configuration, restarts the local application with it, and waits until the application
-// is healthy. It calls drain before stopping the application. It calls the resume function that drain returns
-// once the application is healthy or the restart has failed.
+// Restart rereads the configuration, restarts the local application with it, and waits until the application is
+// healthy. It calls drain before stopping the application. Once the application is healthy or the restart has
+// failed, it calls the resume function returned by drain.
 //
-// Restart stops waiting if interrupted returns an error. If the new process fails, it is retried in the
-// background.
+// Restart stops waiting after the timeout, or if the interrupted callback returns an error. If the new process
+// fails, it is retried in the background.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
 	if a.child == nil {
@@ -85,8 +86,9 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Do not check for an interruption while the old process is exiting. Returning now would let the
-			// proxies send requests to that process again.
+			// Skip the interrupted callback while the old application process is still exiting. An error from
+			// the callback would end Restart and resume the proxies, which would then send requests to the
+			// exiting process.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
 			}
@@ -140,8 +142,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce records that the application has called "lsnode once". The caller must call the returned
-// migrating function if the command is to run on this host, and the end function when the request is over.
+// BeginOnce records that the application has called "lsnode once". It returns two functions. Call migrating()
+// if the requested command is about to run on this host. Call end() when the request is over.
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

@@ -85,7 +85,8 @@ func TestRestartReportsFailure(t *testing.T) {
 	}
 }
 
-// A bad configuration or a running migration leaves the application alone.
+// Restart fails and leaves the application process running if the new configuration is invalid or a migration
+// is in progress.
 func TestRestartKeepsTheApplication(t *testing.T) {
 	f := newRestartFixture(t)
 	pid := f.Status().PID

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// maxFailures is the number of consecutive application failures after which a primary hands its role to
-	// another node.
+	// maxFailures is the number of consecutive application failures after which a primary tries to hand its
+	// role to another node.
 	maxFailures = 5
-	// stepDownCooldown is how long a node that has given up the primary role because its application kept
-	// failing waits before it does so again. Without it, an application that fails on every primary would pass
+	// stepDownCooldown is the minimum time between two handovers of the primary role that this node makes
+	// because its application keeps failing. Without it, an application that fails on every primary would pass
 	// the role around constantly.
 	stepDownCooldown = 10 * time.Minute
 	// stepDownTimeout limits one attempt to hand the primary role over. statusTimeout limits the query for one
@@ -30,16 +30,19 @@ const (
 // epoch is the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last "lsnode
 // restart-app".
 //
-// It returns false for a release that was deployed in this epoch and has never worked. The other hosts
-// probably have the same files, and a promotion could restart their working application into that release.
+// It returns false if "lsnode restart-app" deployed a new application version in this epoch and that version
+// has never worked. The other hosts probably have the same broken files. Promoting one of them could restart
+// its working application from those files.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }
 
-// stepDownOnFailure watches the application until ctx is done. After each failure for which keepsFailing is
-// true, it tries to hand the primary role to another node.
+// stepDownOnFailure watches the application until ctx is done. If the application keeps failing while this node
+// is primary, it tries to hand the primary role to another node.
 func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
-	var handled time.Time // time of the last failure that was considered
+	// handled is the time of the last application failure seen, so that each failure causes at most one attempt
+	// to give up the primary role.
+	var handled time.Time
 	var handovers cooldown
 	for {
 		s, changed := a.child.State()
@@ -61,10 +64,12 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 	}
 }
 
-// cooldown allows one successful handover per stepDownCooldown. The zero value allows one immediately.
+// cooldown lets this node hand the primary role to another node at most once per stepDownCooldown. Failed
+// attempts do not count. The zero value allows a handover immediately.
 type cooldown struct{ last time.Time }
 
-// try calls handOver, unless a call has succeeded within stepDownCooldown.
+// try calls handOver and returns its error. If a call has succeeded within the last stepDownCooldown, it
+// returns an error without calling handOver.
 func (c *cooldown) try(handOver func() error) error {
 	if time.Since(c.last) < stepDownCooldown {
 		return errors.New("it has recently handed over for the same reason")
@@ -76,7 +81,8 @@ func (c *cooldown) try(handOver func() error) error {
 	return nil
 }
 
-// stepDown switches over to a voter whose application is running, or runs only on the primary.
+// stepDown hands the primary role to another voter. It considers only voters whose application is either
+// running or stopped on purpose, as when it is configured to run only on the primary.
 func (a *Supervisor) stepDown(ctx context.Context) error {
 	s := a.Cluster.State()
 	if s.Paused != nil {

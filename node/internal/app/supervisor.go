@@ -25,19 +25,28 @@ type Supervisor struct {
 	running context.Context // canceled when the node stops the application for the last time
 	stop    context.CancelFunc
 
-	settings    atomic.Pointer[config.Config] // the configuration at the node's start, or at the last Restart
-	health      atomic.Pointer[health]        // result for the latest run that was checked
-	restarting  atomic.Bool                   // Restart is in progress
-	deployEpoch atomic.Uint64                 // this node's epoch as primary at the last Restart; 0 if it was not primary
+	// settings is the configuration as read at the node's start, or at the last "lsnode restart-app".
+	settings atomic.Pointer[config.Config]
+	// health is the health check result for the most recently checked application process.
+	health atomic.Pointer[health]
+	// restarting is true while [Supervisor.Restart] is restarting the application.
+	restarting atomic.Bool
+	// deployEpoch is this node's epoch as primary when "lsnode restart-app" last restarted the application. It
+	// is 0 if the node was not primary then.
+	deployEpoch atomic.Uint64
 
-	onceBegun, onceEnded atomic.Int64 // count the application's calls of "lsnode once"
-	migrations           atomic.Int64 // number of "lsnode once" calls whose command is running on this host
+	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
+	// finished.
+	onceBegun, onceEnded atomic.Int64
+	// migrations is the number of the application's "lsnode once" calls whose command is running on this host.
+	migrations atomic.Int64
 }
 
 const (
 	// execGrace is how long the application may take to exit before it is killed.
 	execGrace = 5 * time.Second
-	// roleTimeout limits how long the application's first start waits for an election.
+	// roleTimeout limits how long the first start of the application waits for this node to become a follower
+	// or a writable primary. It applies if the application is restarted at each promotion.
 	roleTimeout = 10 * time.Second
 )
 
@@ -62,9 +71,9 @@ func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife returns the desired state of the application process at its first start. If perTerm is true
-// and the databases are already writable, the state includes the current epoch, so that the application is
-// not restarted for that epoch.
+// initialLife returns the desired state of the application process at its first start. An application may be
+// configured to restart whenever this node becomes primary. If the node is already a writable primary, the
+// result then includes the current epoch. The first start thus counts as that epoch's restart.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -82,9 +91,9 @@ func lifeForTerm(t *role.Session) child.Life {
 	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
-// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. If
-// the application is started or restarted at each promotion, it must have been started for that epoch and
-// must not be stopping. Otherwise CanWrite always returns true.
+// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. An
+// application that is started or restarted at each promotion can write only if it was started for that epoch
+// and is not stopping. For any other configuration, CanWrite returns true.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
@@ -118,12 +127,13 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	})
 }
 
-// startWhenReady performs the first start of an application that runs on every node (ExecAlways). With
-// RestartPromote, it first waits up to roleTimeout for this node to become a follower or a writable primary.
+// startWhenReady performs the first start of an application that runs on every node. If the application is
+// restarted at each promotion, startWhenReady first waits up to roleTimeout for this node to become a follower
+// or a writable primary.
 //
-// A primary starts the application as soon as mayCreate allows, because the application may have to create
-// the databases. Other nodes wait until their replicas exist, because the application would otherwise create
-// its own files. With Config.DBDir, they also wait until the cluster has at least one database.
+// A primary does not wait for the database files, because the application may have to create them. Other nodes
+// wait until their replicas exist, because the application would otherwise create its own files. With
+// Config.DBDir, they also wait until at least one database is known.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
@@ -144,17 +154,19 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	close(a.started)
 }
 
-// mayCreate reports whether this node is the primary and the application may create databases. If several
-// hosts bootstrap the cluster together (Config.Expect), their existing database files must be compared
-// first, so mayCreate also requires that the primary has opened its databases for writes.
+// mayCreate reports whether this node is the primary and the application may create databases. If several hosts
+// bootstrap the cluster together (Config.Expect), the primary first compares their existing database files. It
+// enables writes only after that comparison, so mayCreate then also requires that writes are enabled.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether the database files of several hosts that bootstrap the cluster together
-// may still have to be compared. That is the case while any local database has no entry in the transaction
-// log. The application must not start then: a write would make the hosts' files differ, or fail because the
-// file is locked.
+// awaitsComparison reports whether the cluster may still have to choose its initial database files. If several
+// hosts bootstrap a cluster together, each may have its own file, and the primary compares them. The comparison
+// may be pending while any local database has no entry in the transaction log.
+//
+// The application must not start during that time: a write would make the hosts' files differ, or fail because
+// the file is locked.
 func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
 		return a.Shared.TXLog.Last(name).IsZero()
@@ -220,8 +232,9 @@ func (a *Supervisor) Resume() {
 	}
 	t := a.Roles.Session()
 	life := lifeForTerm(t)
-	// If this node has just stopped being primary, this call to Want may override the stop that
-	// [Supervisor.Primary] requested. So check again afterwards, and request the stop again if needed.
+	// If this node has just lost the primary role, [Supervisor.Primary] has asked the application to stop. The
+	// start request below could override that request. So check the role again afterward, and stop the
+	// application if the role was lost.
 	if a.child.Want(life); lifeForTerm(t) != life {
 		a.child.Want(child.Life{})
 	}

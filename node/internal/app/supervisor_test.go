@@ -17,8 +17,9 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// If the application is started or restarted at each promotion, CanWrite is true only for the epoch for
-// which it has been started. Otherwise CanWrite is always true.
+// CanWrite depends on the epoch only if the application is started or restarted each time the node becomes
+// primary. It is then true only for the epoch of the promotion that started the current process. With other
+// configurations, it is always true.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

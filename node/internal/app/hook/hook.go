@@ -34,8 +34,8 @@ type Event struct {
 type Config struct {
 	Commands map[Kind]string // passed to /bin/sh -c; kinds without a command run nothing
 	Timeout  time.Duration   // a command is killed after this time; default 30 s
-	// Optional path of a file that exists from the start of the promote hook to the end of the demote hook. If
-	// it exists at startup, the demote hook is run.
+	// Marker is the optional path of a file that exists from the start of the promote hook to the end of the
+	// demote hook. If the file exists at startup, the demote hook is run.
 	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
@@ -59,8 +59,8 @@ type Runner struct {
 	last  Kind          // Promote or Demote, whichever was queued last; guarded by mu
 }
 
-// New returns a runner, or nil if no command is configured. If the marker file exists, the previous process
-// exited after a promotion without completing its demote hook. New then queues the given demote event.
+// New returns a runner, or nil if no command is configured. If the file [Config.Marker] exists, the previous
+// process exited after a promotion without completing its demote hook. New then queues the given demote event.
 func New(config Config, demote Event) (*Runner, error) {
 	some := false
 	for _, command := range config.Commands {
@@ -155,11 +155,12 @@ func (r *Runner) Run(ctx context.Context) {
 // errStopping means that a command was killed or skipped because the node is shutting down.
 var errStopping = errors.New("the node's shutdown timeout expired")
 
-// runHook runs the command for one event until it exits or ctx is done, and updates the marker file.
+// runHook runs the command for one event until it exits or ctx is done. It also maintains the file
+// [Config.Marker], which records across restarts that a demote hook is still due.
 func (r *Runner) runHook(ctx context.Context, e Event) {
 	if e.Kind == Promote {
-		// Create the marker file before the command runs, so that the demote hook runs at the next start even if
-		// the node is killed midway.
+		// Record on disk that a demote hook is due, before the promote command runs. If the node is killed
+		// during the command, it then finds the record at its next start and runs the demote hook.
 		r.setMarker(true)
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
@@ -176,13 +177,14 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		// Remove the marker file only now, so that an interrupted demote hook runs again at the next start.
+		// Remove the file that marks the demote hook as due only now. If a shutdown or crash interrupts the
+		// hook, it then runs again at the next start.
 		r.setMarker(false)
 	}
 }
 
-// setMarker creates or removes the marker file. Errors are only logged, since the marker serves only to run
-// the demote hook after a crash.
+// setMarker creates or removes the file [Config.Marker]. Errors are only logged, since the file serves only to
+// run an unfinished demote hook at the next start.
 func (r *Runner) setMarker(promoted bool) {
 	if r.config.Marker == "" {
 		return

@@ -52,9 +52,9 @@ func run(ctx context.Context, command string, env []string, timeout time.Duratio
 	return err
 }
 
-// lineWriter calls onLine for each line written to it, passing at most maxLine bytes per call. It needs no
-// lock: when it is both stdout and stderr of a command, one goroutine writes to it, and [exec.Cmd.Run]
-// waits for that goroutine.
+// lineWriter calls onLine for each line written to it. A line longer than maxLine bytes is split or truncated.
+// lineWriter needs no lock: when it is both stdout and stderr of a command, one goroutine writes to it, and
+// [exec.Cmd.Run] waits for that goroutine.
 type lineWriter struct {
 	onLine func(string)
 	rest   []byte

@@ -55,7 +55,8 @@ func decide(v view) (action, string) {
 			v.primary, v.self)
 }
 
-// decideOnPrimary returns the next action when this node is primary and the task is not running.
+// decideOnPrimary returns the next action when this node is primary and the requested command is neither
+// running nor done.
 func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
 		return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))
@@ -66,7 +67,7 @@ func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 	return begin, ""
 }
 
-// describeFailure describes an attempt that failed or was interrupted.
+// describeFailure describes an attempt to run a command that failed or was interrupted.
 func describeFailure(t state.Task) string {
 	if t.End == state.TaskFailed {
 		return fmt.Sprintf("%q failed on %s with status %d (%s)", t.Command, t.Name, t.Status, formatTime(t.Ended))

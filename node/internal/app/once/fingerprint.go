@@ -12,14 +12,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// fingerprint identifies the content of a set of databases. It holds one bookmark per database or, for more
-// than state.MaxTaskDatabases databases, a single checksum over all of them.
+// fingerprint identifies the content of a set of databases. It holds each database's bookmark (its position, as
+// text). For more than state.MaxTaskDatabases databases, it holds a single checksum over all of them instead.
 type fingerprint struct {
 	bookmarks map[string]string
 	checksum  string
 }
 
-// fingerprintOf returns the fingerprint for bookmarks, which are keyed by database name.
+// fingerprintOf returns a value that identifies the content of a set of databases. The argument maps each
+// database's name to its bookmark (its position, as text).
 func fingerprintOf(bookmarks map[string]string) fingerprint {
 	if len(bookmarks) <= state.MaxTaskDatabases {
 		return fingerprint{bookmarks: bookmarks}
@@ -31,15 +32,17 @@ func fingerprintOf(bookmarks map[string]string) fingerprint {
 	return fingerprint{checksum: hex.EncodeToString(sum.Sum(nil)[:16])}
 }
 
-// fingerprintBefore returns the fingerprint of a task's databases from before the task started.
+// fingerprintBefore returns a value that identifies the content of the databases just before the command of t
+// started.
 func fingerprintBefore(t state.Task) fingerprint {
 	return fingerprint{bookmarks: t.Before, checksum: t.Contents}
 }
 
-// contentOf returns the database checksum in a bookmark. Unlike the bookmark, the checksum does not change
-// when a new primary is elected.
+// contentOf returns the database checksum contained in a bookmark (a position, as text). Unlike the whole
+// bookmark, the checksum does not change when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
-	// The bookmark of a database that does not exist is empty, which yields a zero position.
+	// A database that does not exist has "" in place of a position. Parsing then fails, which yields a zero
+	// checksum.
 	pos, _ := walstream.ParseBookmark(bookmark)
 	return pos.Checksum
 }
@@ -50,8 +53,9 @@ func (m fingerprint) equal(now fingerprint) bool {
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
-// bookmarks waits until the commits of the given databases are durable on a quorum, and returns each
-// database's bookmark. An empty list means all databases.
+// bookmarks waits until the commits of the given databases are durable on a quorum. It returns each database's
+// bookmark (its position, as text), or "" for a database that does not exist. An empty list means all
+// databases.
 func (r *attempt) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()

@@ -37,8 +37,8 @@ type Host interface {
 	Term() (epoch uint64, over <-chan struct{}, ok bool)
 	// Databases returns the names of the databases that are or will be replicated.
 	Databases() []string
-	// SyncBookmark waits until all commits to a database are durable on a quorum and returns their bookmark, or
-	// "" if the database does not exist yet. It works only on the primary.
+	// SyncBookmark waits until all commits to a database are durable on a quorum. It returns the database's
+	// bookmark (its position, as text), or "" if the database does not exist yet. It works only on the primary.
 	SyncBookmark(ctx context.Context, db string) (bookmark string, err error)
 	// Archive waits until the database's commits are archived. It returns false if there is no archive.
 	Archive(ctx context.Context, db string) (archived bool, err error)
@@ -47,7 +47,7 @@ type Host interface {
 	// CatchUp blocks until local readers see everything that the primary had at the time of the call. An error
 	// may be transient.
 	CatchUp(ctx context.Context) error
-	// BeginTask and EndTask record the start and end of an attempt in the cluster state.
+	// BeginTask and EndTask record in the cluster state the start and end of an attempt to run a command.
 	BeginTask(ctx context.Context, t state.Task) error
 	EndTask(ctx context.Context, e state.EndTask) error
 }
@@ -64,7 +64,10 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		seen-- // The running attempt has not ended, so exclude it from seen. If it fails, this request then fails too.
+		// The variable seen counts the attempts to run the command that ended before this request arrived, so
+		// exclude the running attempt. If that attempt fails, this request then reports the failure instead of
+		// retrying the command.
+		seen--
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -85,8 +88,8 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			if begun || err != nil {
 				return err
 			}
-			// The attempt could not start. Keep the previous reason for waiting, so that nothing is reported, and
-			// decide again.
+			// The command could not start yet, so the loop tries again. Reuse the last waiting message, because
+			// the code below sends the client a message only when it changes.
 			why = last
 		}
 		if why != last {
@@ -111,8 +114,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 // OnceDone. It reports OnceFailed instead if those changes have been lost from the cluster's history.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
-	// The task has no bookmarks to wait for, for example because there were too many databases to store them.
-	// Catch up with the primary instead.
+	// t.After holds the databases' positions after the command succeeded. It can be empty, for example if there
+	// were too many databases to store their positions. In that case, catch up with the primary's current
+	// positions instead.
 	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
 		if err == nil {
@@ -153,9 +157,9 @@ func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
-// withRollbackPoint returns step with the point to which the databases can be rolled back to undo task t.
-// That is a TXID per database, or the task's start time if there were too many databases to store their
-// bookmarks.
+// withRollbackPoint adds a rollback point to a message for the client. Rolling the databases back to that point
+// undoes the command of t. The point is one TXID per database or, if there were too many databases to store
+// their positions, the command's start time.
 func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
@@ -170,7 +174,7 @@ func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	return step
 }
 
-// attempt is one attempt to run a task on the primary.
+// attempt is one attempt to run the command of a "lsnode once" request on the primary's host.
 type attempt struct {
 	h        Host
 	req      api.Once
@@ -179,8 +183,8 @@ type attempt struct {
 	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
-// try starts the attempt and blocks until it ends. It returns false and no error if a possibly transient
-// condition prevented the start.
+// try tells the client to run the command, and blocks until that attempt ends. It returns false and no error if
+// a possibly transient condition prevented the start.
 //
 // If onlyIfUnchanged is set and the databases have changed since the previous attempt began, try reports a
 // failure instead and returns true. The why argument describes how the previous attempt ended.
@@ -192,7 +196,9 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	before := fingerprintOf(bookmarks)
 	old, _ := r.h.State().Task(r.req.ID)
 	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
-		// Record the previous attempt as interrupted, so that requests waiting on other hosts fail too.
+		// The previous attempt to run the command cannot be repeated safely, so this request fails. Record that
+		// attempt as interrupted, unless it already has an outcome. The "lsnode once" requests that wait on
+		// other hosts then fail as well.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
@@ -218,17 +224,20 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	return true, r.awaitEnd(ctx, task)
 }
 
-// awaitEnd blocks until the attempt has ended, the client has disconnected, or this node is no longer
-// primary.
+// awaitEnd blocks until this attempt to run the command has ended, the client has disconnected, or this node is
+// no longer primary.
 func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 	for {
 		changed := r.h.Changed()
 		switch t, _ := r.h.State().Task(task.ID); {
-		// The attempt has been marked as interrupted, or a newer attempt has replaced it.
+		// The client must stop the command: the cluster state shows that this attempt to run it was
+		// interrupted, or that a newer attempt has started.
 		case t.Attempt != task.Attempt, t.End == state.TaskCutOff:
 			return r.reportStop()
 		case t.End != "":
-			return nil // The client has reported the command's exit status through End, so it already knows the result.
+			// The command has finished. No message to the client is needed, because the client itself reported
+			// the exit status.
+			return nil
 		}
 		select {
 		case <-changed:
@@ -246,19 +255,21 @@ func (r *attempt) reportStop() error {
 		Text: "this node is no longer the primary, and its databases are read-only"})
 }
 
-// recordInterrupted records in the cluster state that the attempt was interrupted because its client is
-// gone. If recording fails, the attempt still counts as interrupted once this node stops being primary.
+// recordInterrupted records in the cluster state that the command was interrupted because the client that ran
+// it is gone. If recording fails, the command counts as running until the cluster has a primary with a new
+// epoch, and as interrupted from then on.
 func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore waits until the databases' current content is archived, so that a rollback can undo the
-// command. note is a warning for the user if archiving failed or there is no archive.
+// archiveBefore waits until the databases' current content is archived, so that a rollback can undo the "lsnode
+// once" command that is about to run. The note result is a warning for the user if archiving failed or there is
+// no archive.
 //
-// archived reports whether to offer a rollback. It is false if there is no archive or no database exists yet.
-// It is true even if archiving failed or timed out.
+// Despite its name, the archived result reports only whether to offer the user a rollback. It is false if there
+// is no archive or no database exists yet. It is true even if archiving failed or timed out.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
@@ -287,9 +298,10 @@ func permanentError(ctx context.Context, err error) error {
 	return nil
 }
 
-// End records the exit status of an attempt's command. It must be called on the node that started the
-// attempt. If the command succeeded, End first waits until its changes are durable on a quorum. It returns
-// their bookmarks, unless there are more than state.MaxTaskDatabases databases.
+// End records the exit status of a command that "lsnode once" has run. It must be called on the node that told
+// the client to run the command. If the command succeeded, End first waits until its changes are durable on a
+// quorum. It then returns each database's bookmark (its position, as text), or nil if there are more than
+// state.MaxTaskDatabases databases.
 func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) {
 	t, ok := h.State().Task(e.ID)
 	if !ok || t.Attempt != e.Attempt || !h.State().TaskRuns(t) {

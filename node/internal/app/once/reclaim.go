@@ -17,17 +17,19 @@ import (
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
-	// reclaimDelay is how long a request waits for the primary's host to run the command. After that, a node
-	// that was primary until its restart may take the role back (see mayReclaim).
+	// reclaimDelay is how long a "lsnode once" request on a restarted former primary waits for the current
+	// primary's host to run the command. After that, the node may take the primary role back to run the command
+	// itself (see mayReclaim).
 	reclaimDelay = 5 * time.Second
-	// reclaimTimeout limits the switchover.
+	// reclaimTimeout limits the switchover with which a restarted node takes the primary role back.
 	reclaimTimeout = 30 * time.Second
 )
 
-// Reclaimer is a [Host] that can take back the primary role which it handed over when it stopped.
+// Reclaimer is a [Host] that can become primary again after a restart. A primary hands its role to another node
+// when it shuts down, and Reclaim takes the role back.
 type Reclaimer interface {
-	// Successor returns the epoch of the primary to which this node handed over when it last stopped. It returns
-	// 0 if the node did not hand over then, or if Reclaim has been called since.
+	// Successor returns the epoch of the new primary from the last time that this node handed the role over at
+	// shutdown. It returns 0 if no such handover is recorded, or if Reclaim has been called since.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
@@ -35,13 +37,16 @@ type Reclaimer interface {
 	Reclaim(ctx context.Context) error
 }
 
-// mayReclaim reports whether a "lsnode once" request may move the primary role to this node in order to run
-// its command.
+// mayReclaim reports whether a "lsnode once" request may move the primary role to this node in order to run its
+// command.
 //
-// Restarting lsnode on the primary's host with a new release hands the role to a host with the old release,
-// where the new migration would never run. But release IDs are unordered, so a stale release looks the same
-// as a new one. To be safe, only a node that was primary until it stopped may reclaim the role, and only if
-// no task has started since.
+// Suppose that the primary's host is restarted with a new release of the application. The primary role moves to
+// a host that still has the old release, so the new migration never runs. The restarted node should therefore
+// take the role back.
+//
+// However, release IDs have no order, so a host with an outdated release looks like a host with a new one. To
+// keep such a host from running its command, only the node that handed the role to the current primary may take
+// it back. No "lsnode once" command may have started since that handover.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
 	_, tried := s.Task(req.ID)
 	begunSince := slices.ContainsFunc(s.Tasks, func(t state.Task) bool { return t.Epoch >= successor })
@@ -49,13 +54,17 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch tracks how long mayReclaim has been true for one waiting request.
+// reclaimWatch delays taking the primary role back for a waiting "lsnode once" request. It tracks how long this
+// node has been allowed to take the role.
 type reclaimWatch struct {
-	since time.Time // when mayReclaim became true; zero while it is false
+	// since is when this node became allowed to take the primary role back. It is zero while that is not
+	// allowed.
+	since time.Time
 }
 
-// step requests a switchover to this node once mayReclaim has been true for reclaimDelay. It returns an error
-// only if report fails. After a failed switchover, the request keeps waiting.
+// step requests a switchover to this node once the node has been allowed to take the primary role back for
+// reclaimDelay. It returns an error only if the report callback fails. A failed switchover is reported to the
+// "lsnode once" client, which keeps waiting for its command to run.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
 	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
@@ -99,8 +108,8 @@ func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }
 
-// ReadHandover returns the epoch passed to RecordHandover, or 0 if there is no readable record for the
-// cluster.
+// ReadHandover returns the epoch of the primary that took over from this node at a shutdown, as recorded in the
+// data directory. It returns 0 if there is no readable record for the cluster.
 func ReadHandover(dataDir, cluster string) (successor uint64) {
 	var r handoverRecord
 	if err := durable.ReadJSON(handoverPath(dataDir), 1, &r); err != nil || r.Cluster != cluster {
@@ -109,6 +118,6 @@ func ReadHandover(dataDir, cluster string) (successor uint64) {
 	return r.Successor
 }
 
-// ForgetHandover deletes the file written by RecordHandover, so that the node reclaims the primary role at
-// most once, even across restarts.
+// ForgetHandover deletes the record that this node handed the primary role over at shutdown. The node needs
+// that record to take the role back, so deleting it prevents a second attempt, even after a restart.
 func ForgetHandover(dataDir string) error { return durable.Remove(handoverPath(dataDir)) }

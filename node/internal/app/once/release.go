@@ -26,22 +26,25 @@ const (
 // "migrations" in Django, Laravel, Prisma, Knex and others; and "alembic".
 var migrationDirs = []string{"migrate", "migrations", "alembic"}
 
-// skippedDirs are left out when computing a release ID, because they hold third-party code or files that
-// differ between hosts.
+// skippedDirs are the names of subdirectories that are skipped when computing a release ID. They hold
+// third-party code or files that differ between hosts.
 var skippedDirs = []string{"node_modules", "vendor", "tmp", "log", "__pycache__", "site-packages", "target"}
 
 // sqliteMagic is the header of every SQLite database. Files that start with it are left out of the release
 // ID, because running the command changes them.
 var sqliteMagic = []byte("SQLite format 3\x00")
 
-// Release identifies a version of the application by a checksum of its command and files, if the user gives
-// no --id. The ID stays the same across restarts and changes when those files change.
+// Release identifies a version of the application for "lsnode once", if the user gives no --id. The ID is a
+// checksum of the command and of files such as migrations. It stays the same across restarts and changes when
+// those files change.
 type Release struct {
 	ID    string
 	Files int // number of files hashed into ID
-	// Unhashed names a script that the command mentions but ID does not cover, such as m.sql in sh -c 'sqlite3
-	// db <m.sql'. It is empty if there is none. Such files are not hashed automatically, because the command
-	// may write to them, and a changed ID would repeat a completed migration.
+	// Unhashed names a script that the command mentions but that is not hashed into the release ID, such as
+	// m.sql in sh -c 'sqlite3 db <m.sql'. It is empty if there is none.
+	//
+	// Such files are not hashed automatically, because the command may write to them. The release ID would then
+	// change, and a completed migration would run again as a new release.
 	Unhashed string
 }
 
@@ -54,9 +57,10 @@ func Digest(command []string) string {
 	return hex.EncodeToString(sum.Sum(nil)[:16])
 }
 
-// ReleaseOf computes a release ID by hashing the command, the files and directories that its arguments
-// name, the additional paths given, and the migration directories under dir. It ignores SQLite databases
-// and their journal files.
+// ReleaseOf computes a release ID by hashing the command, the files and directories that its arguments name,
+// the additional paths given, and the migration directories under dir. It ignores SQLite databases and their
+// journal files. It also ignores a path that names dir itself or "/", and does not follow symbolic links to
+// directories.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
 	r := hasher{sum: sha256.New(), visited: map[string]bool{}}
 	fmt.Fprintln(r.sum, Digest(command))
@@ -86,7 +90,8 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 // scriptName matches the path of a script inside shell or SQL text.
 var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
 
-// unhashed returns the first existing script that the command mentions and r has not visited, or "".
+// unhashed returns the first existing script file that the command mentions but that was not considered for the
+// release ID. It returns "" if there is none.
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
@@ -113,7 +118,9 @@ func findMigrations(dir string) (found []string, err error) {
 			return errors.New("too many files")
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			return nil // Skip files, dir itself and unreadable entries, which the user's command could not read either.
+			// Only subdirectories can be migration directories. Ignore read errors, because the user's command
+			// could not read those entries either.
+			return nil
 		}
 		switch name := d.Name(); {
 		case strings.HasPrefix(name, "."), slices.Contains(skippedDirs, name):
@@ -136,8 +143,8 @@ type hasher struct {
 }
 
 // add hashes a file, or the files under a directory in lexical order, skipping hidden subdirectories and
-// skippedDirs. It ignores a path that does not exist or is inaccessible, since most command arguments are
-// not paths.
+// skippedDirs. It ignores a path that cannot be looked up or listed, since most command arguments are not
+// paths. An unreadable file or subdirectory is an error.
 func (r *hasher) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {
