@@ -15,8 +15,9 @@ type access struct {
 	err   error
 }
 
-// verdict returns the destination's state according to this access: ok or failing. The state is unknown if a
-// is nil or was recorded in another epoch than the given one.
+// verdict returns an archive destination's state, "ok" or "failing", from the result of the last attempt to
+// open it for writing. The state is "unknown" if no attempt is recorded (the receiver is nil), or if the
+// attempt was made in another epoch.
 func (a *access) verdict(epoch uint64) verdict {
 	switch {
 	case a == nil || a.epoch != epoch:
@@ -28,8 +29,8 @@ func (a *access) verdict(epoch uint64) verdict {
 }
 
 // storeForEpoch returns a destination's store for writing in an epoch. On success it records, for the status,
-// that the destination is accessible. It does not record a failure, because the caller may never retry and so
-// clear it. [Archives.maintainOwnerRecord], which does retry, records its failures itself.
+// that the destination is accessible. It does not record a failure: if the caller never retried, the status
+// would keep showing that failure. [Archives.maintainOwnerRecord] does retry, and records its own failures.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

@@ -58,9 +58,9 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	})
 }
 
-// checkClocks returns an error if this host's clock disagrees with that of a store or another node. The
-// archiver must then not delete objects by age. checkClocks first records storeTime as the current time at
-// the store with the given URL, unless storeTime is zero.
+// checkClocks records storeTime, unless it is zero, as the current time at the store with the given URL. It
+// then returns an error if this host's clock disagrees with another clock, such as a store's or another node's.
+// That error stops the archiver from deleting expired objects.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)
@@ -164,8 +164,8 @@ func (a *Archives) reports() *fanout.Reports {
 		func(db string) json.RawMessage { return a.Cluster.State().Archive[db] }, a.Cluster.SetArchive)
 }
 
-// report returns the recorded progress of a database at the destination with the given index. It logs a
-// record that cannot be decoded.
+// report returns a database's archive progress at the destination with the given index, as recorded in the
+// replicated state. If the recorded progress cannot be decoded, report logs the error.
 func (a *Archives) report(reports *fanout.Reports, db string, index int) archiver.Report {
 	r, err := reports.Get(db, index)
 	if err != nil {

@@ -15,19 +15,22 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the highest minimum epoch (owner.Owner.Floor) that this node has set or has read from a
-	// destination. Restoring a cluster from its archive raises that minimum, so that the destinations reject
-	// any nodes that still run from before the restore.
+	// EpochFloor is the epoch below which a cluster may no longer write to the archive (see owner.Owner.Floor).
+	// Restoring a cluster from its archive raises this limit, which locks out nodes that were running before
+	// the restore. Each destination stores its own copy of the limit. EpochFloor keeps the highest value, so
+	// that outdated copies can be raised to it.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
 	destinations []*destination
 	testRestores *TestRestoreRunner
-	// Error of the last attempt to update the archive's owner record for a new token, or nil.
+	// proofErr is the error from the last attempt to record a new cluster token as valid in the archive during
+	// a token rotation. It is nil if that attempt did not fail.
 	proofErr  atomic.Pointer[string]
 	startedAt time.Time
 
-	// For each destination, by index, the last access that this node recorded as primary; nil until the first.
+	// accesses holds, for each destination, the last recorded result of opening it for writing as primary. An
+	// entry is nil until a result is recorded.
 	accesses        []atomic.Pointer[access]
 	primaryVerdicts atomic.Pointer[verdicts] // The archive state that the primary last reported to this node, or nil.
 	verdictCache    verdictCache             // The archive state that this node last reported as primary.
@@ -44,8 +47,8 @@ func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
 // Close cancels any test restore that this node runs for the primary, and waits for it to stop.
 func (a *Archives) Close() { a.testRestores.Close() }
 
-// ProofError returns why the archive's owner record could not be updated for a new cluster token, or "" if
-// the last attempt did not fail.
+// ProofError returns why the last attempt to record a new cluster token as valid in the archive failed, or ""
+// if it did not fail.
 func (a *Archives) ProofError() string {
 	if why := a.proofErr.Load(); why != nil {
 		return *why

@@ -56,11 +56,12 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	return b.Cluster.Bootstrap(ctx, origin)
 }
 
-// Origin determines the initial state of the new cluster and restores its databases from the archive. It
-// claims an unowned archive, and takes over another cluster's archive only with --adopt-archive.
+// Origin determines the initial state of the new cluster and restores its databases from the archive. It claims
+// an archive that belongs to no cluster. It takes over another cluster's archive only with --adopt-archive.
 //
-// Origin can be repeated after a crash at any point. It saves the token before it writes the archive's owner
-// record, so a retry can prove its ownership. A retry skips a database that already has an entry in the log.
+// Origin can be repeated after a crash at any point. It saves the cluster's token before it claims the archive,
+// so a retry can prove that it owns the archive. A retry does not restore a database that is already in the
+// local transaction log.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -102,9 +103,12 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 		return cluster.Origin{}, err
 	}
 	known := max(uint64(r.epoch), ownership.HighestEpoch())
-	// The archive belonged to this cluster before. Lock out any of its old nodes that are still running.
+	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
+	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Remember the new minimum epoch, so that it is written later to destinations that are unreachable now.
+		// Choose an epoch far above those of the old nodes. A destination that records this epoch rejects those
+		// nodes. Keep it in EpochFloor, so that the primary can later write it to destinations that are
+		// unreachable now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err
@@ -113,9 +117,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files()}, nil
 }
 
-// token returns the configured token, else the token in the data directory, else a new one. The caller
-// saves it in the data directory before claiming an archive with it, because a retry after a crash must use
-// the same token.
+// token returns the configured token, else the token in the data directory, else a new one. The caller saves
+// the token before it claims an archive for a new cluster, because a retry after a crash must use the same
+// token.
 func (b *Bootstrap) token() (secure.Token, error) {
 	if b.Config.Token != "" {
 		return secure.ParseToken(b.Config.Token)
@@ -127,8 +131,8 @@ func (b *Bootstrap) token() (secure.Token, error) {
 	return token, err
 }
 
-// refuseFenced returns an error if lsnode has marked the file at path read-only, which shows that it is a
-// replica of some cluster. Without this check, a follower that lost its data directory could bootstrap and
+// refuseFenced returns an error if lsnode has marked the file at path read-only, which shows that the file
+// already belongs to a cluster. Without this check, a follower that lost its data directory could bootstrap and
 // become a second primary.
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})

@@ -32,8 +32,8 @@ func (e *ClusterAliveError) Error() string {
 // memberProbeTimeout limits how long to wait for the members of the archive's cluster to respond.
 const memberProbeTimeout = 5 * time.Second
 
-// checkClusterDown contacts the members listed in the archive's owner record. It returns a
-// [*ClusterAliveError] if any of them responds as a member of that cluster.
+// checkClusterDown verifies that the cluster that owns an archive is not running. It contacts the members that
+// the archive lists, and returns a [*ClusterAliveError] if any of them responds as a member of that cluster.
 func (b *Bootstrap) checkClusterDown(ctx context.Context, url string, own owner.Owner, token secure.Token) (err error) {
 	s, err := cluster.NewSpokesman(token, b.Cluster.Self())
 	if err != nil {

@@ -52,8 +52,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// When the archive acts as a voter, it also stores recent commits in a separate log. A new database may so
-	// far exist only there.
+	// An archive that votes in elections also stores recent commits in a separate log. A new database may exist
+	// only in that log.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -68,8 +68,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// newestEpoch returns the highest epoch for which any readable destination has a directory of the database.
-// It fails only if no destination is readable.
+// newestEpoch returns the highest epoch under which any readable destination has archived the database. It
+// fails only if no destination is readable.
 func (r *bootstrapRestore) newestEpoch(ctx context.Context, name string) (newest walstream.Epoch, err error) {
 	var errs []error
 	for _, p := range r.sources {
@@ -102,9 +102,9 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether archiving of the database began but no content was uploaded. That is true
-// if each destination either lacks the database or has an empty directory for the given epoch, with a
-// manifest that names no parent epoch. It returns false if a destination cannot be read.
+// hasOnlyManifest reports whether archiving of the database began but no content was uploaded. Each destination
+// that has the database must hold nothing but a manifest for the given epoch. That manifest must not continue
+// an earlier epoch. The result is false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
@@ -123,7 +123,8 @@ func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epo
 }
 
 // planDatabase finds the restore point of one database, checks that its path is available, and adds it to
-// r.planned. It skips, with a warning, a database of which the archive has no content.
+// r.planned. If the archive has no restorable content for the database, planDatabase logs a warning and skips
+// it.
 func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error {
 	newest, err := r.newestEpoch(ctx, name)
 	if err != nil {
@@ -131,7 +132,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	}
 	r.epoch = max(r.epoch, newest)
 	fileName := r.fileName(ctx, name, newest)
-	// A canceled lookup finds no name, and AssignPath would record the default name permanently.
+	// If ctx was canceled, fileName may be empty although the archive records a file name. Stop here, or
+	// AssignPath would give the database the default file name permanently.
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -159,8 +161,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The database was removed from the archive, and only the log that the archive keeps as a voter still has
-	// its last commits. Those alone cannot be restored.
+	// The database was removed from the archive. Its last commits remain in the separate log that an archive
+	// keeps if it votes in elections. Those commits are not enough for a restore.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -169,8 +171,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore point may include commits from the log that the archive keeps as a voter. Their epoch can be
-	// higher than that of any directory in the archive.
+	// An archive that votes in elections stores recent commits in a separate log, and the restore point may
+	// include them. Their epoch can be higher than any epoch in the rest of the archive.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

@@ -18,8 +18,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// ownershipTTL is how long a successful ownership check of a destination is trusted. An operator may hand
-// the destination to another cluster at any time.
+// ownershipTTL is how long the primary trusts a successful check that an archive destination belongs to this
+// cluster. The check must be repeated, because an operator may hand the destination to another cluster at any
+// time.
 const ownershipTTL = time.Minute
 
 // destination is this node's write access to one destination of the archive. It is reused across the node's
@@ -27,7 +28,7 @@ const ownershipTTL = time.Minute
 type destination struct {
 	archives *Archives
 	url      string
-	index    int // position in the configuration, starting at 0
+	index    int // index in the list of configured destinations
 
 	mu             sync.Mutex
 	store          store.Store // nil until opened; guarded by mu
@@ -39,19 +40,19 @@ type destination struct {
 }
 
 // writableStore returns the store after verifying that this cluster may write to it and that it enforces
-// conditional writes. The second check is needed even for an existing archive, which may have been copied
-// from a different store.
+// conditional writes. The second check is needed even for an existing archive, which may have been copied from
+// a different store.
 //
-// A destination without an owner is normally claimed for this cluster. But if a local marker file shows that
-// this node has seen the archive there before, writableStore fails, because the disk may just be unmounted.
+// If the destination belongs to no cluster, writableStore normally makes this cluster its owner. But it fails
+// if this node has seen the archive there before, because the disk may just be unmounted.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.writableStoreLocked(ctx, false)
 }
 
-// writableStoreLocked implements writableStore. If newDisk is set, it claims a destination without an owner
-// even if there is a marker file.
+// writableStoreLocked implements writableStore. The caller must hold s.mu. If newDisk is set, it starts a new
+// archive in an empty destination, even if this node has seen an archive there before.
 func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ store.Store, err error) {
 	if s.store == nil {
 		if s.store, err = s.archives.OpenStore(ctx, s.url); err != nil {
@@ -87,8 +88,8 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 		if err := s.writeMarker(s.store); err != nil {
 			return nil, err
 		}
-		// Reopen the store so that it requires the owner record to exist. A directory without that record is then
-		// treated as an unmounted disk.
+		// Reopen the store so that its operations require cluster.json, the file that names the archive's
+		// owner, to exist. If that file disappears from a directory, the store reports an unmounted disk.
 		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -99,15 +100,15 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the path of the marker file for the first destination. A marker file holds the URL of a
-// destination where this node has written or seen the archive. Earlier lsnode versions read only this marker
-// file.
+// markerPath returns the path of the first destination's marker file. A marker file holds the URL of a
+// destination where this node has written or seen the archive. Earlier lsnode versions do not read the marker
+// files of the other destinations.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
 
-// extraMarkerPath returns the path of the marker file for a destination other than the first. See
-// markerPath.
+// extraMarkerPath returns the path of the local file that records that this node has seen the archive at url.
+// It is used for destinations other than the first, which uses markerPath.
 func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
@@ -124,8 +125,8 @@ func (s *destination) findMarker(st store.Store) string {
 }
 
 // explainMissingOwner replaces [owner.ErrNone] with advice for the operator, and returns other errors
-// unchanged. ErrNone means here that the destination is empty although this node has seen the archive there
-// before. So its disk is unmounted or its content was lost.
+// unchanged. ErrNone means here that the destination belongs to no cluster, although this node has seen the
+// archive there before. The likely cause is an unmounted disk or lost content.
 func explainMissingOwner(st store.Store, err error) error {
 	if !errors.Is(err, owner.ErrNone) {
 		return err
@@ -135,7 +136,7 @@ func explainMissingOwner(st store.Store, err error) error {
 		`if the disk was replaced or emptied on purpose, run "lsnode snapshot DB --new-disk" on the primary`, st.URL())
 }
 
-// writeMarker durably records that st holds the archive.
+// writeMarker durably records in a local file that this node has seen the archive in st.
 func (s *destination) writeMarker(st store.Store) error {
 	if s.findMarker(st) != "" {
 		return nil
@@ -146,8 +147,9 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// If the file names another URL, the order of the destinations has changed. Save that URL's marker under
-	// its own name, because that destination may still be configured.
+	// The file at markerPath records the first destination's URL and is about to be overwritten. If it holds a
+	// URL already, another destination used to be the first. That destination may still be configured, so copy
+	// its URL to a separate file.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err
@@ -156,8 +158,8 @@ func (s *destination) writeMarker(st store.Store) error {
 	return durable.Replace(s.markerPath(), []byte(st.URL()))
 }
 
-// WrapStore routes this node's writes to the first destination through wrap until undo is called. Tests use
-// it to simulate a slow or failing store.
+// WrapStore replaces the first destination's store with the result of the wrap function, until the returned
+// function is called. Tests use it to simulate a slow or failing store.
 func (a *Archives) WrapStore(ctx context.Context, wrap func(store.Store) store.Store) (undo func(), err error) {
 	s := a.destinations[0]
 	original, err := s.writableStore(ctx)

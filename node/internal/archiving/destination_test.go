@@ -34,10 +34,10 @@ func TestDestinationMarkers(t *testing.T) {
 	}
 	a, b := "file://"+dir+"/a", "file://"+dir+"/b"
 	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
-	// Write the marker file as an earlier version would.
+	// Record destination a in the only file that earlier lsnode versions use to remember a destination.
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600))
 	wantMarkers("before", "a", a, b)
-	for _, s := range destinations(b, a)[:1] { // Only b is written to, as if a were unreachable.
+	for _, s := range destinations(b, a)[:1] { // Record only destination b, as if destination a were unreachable.
 		st, err := s.archives.OpenStore(context.Background(), s.url)
 		dbtest.Must(t, err)
 		dbtest.Must(t, s.writeMarker(st))

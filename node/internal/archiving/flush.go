@@ -16,10 +16,11 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// WithArchiver first brings the log up to date with all commits made to the named database before the call.
-// It then calls do with the current term's archiver. The context passed to do is canceled when the term ends.
-// op names the operation in errors. WithArchiver fails if this node is not the primary, has no archive, or
-// cannot read the database's commits.
+// WithArchiver runs a callback with the primary's archiver. It first adds to the transaction log all commits
+// made to the named database before the call. The callback's context is canceled when this node's term as
+// primary ends. op names the operation in errors.
+//
+// WithArchiver fails if this node is not the primary, has no archive, or cannot read the database's commits.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
 	do func(context.Context, *fanout.Archiver) error) error {
 	r, err := a.Roles.Serving(ctx)
@@ -79,7 +80,7 @@ func (a *Archives) Archived(ctx context.Context, name string) error {
 }
 
 // FlushOnShutdown uploads the last commits before a primary stops without a successor, because its disk may
-// disappear with it. It waits for the given duration or finalFlushTimeout, whichever is longer. The error
+// disappear with it. Its timeout is the given duration or finalFlushTimeout, whichever is longer. The error
 // names the databases whose last commits reached no destination.
 func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	r := a.Roles.Session()
@@ -88,7 +89,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
-	// Once one destination has the commits, the others are awaited only until othersCtx is done.
+	// Once one destination has a database's commits, wait for the other destinations only until othersCtx is
+	// done.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
 	defer cancelOthers()
 	var (
@@ -100,8 +102,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	group.SetLimit(finalFlushConcurrency)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
-			// Log the database's last commits, and ignore an error. If the database is already closed to
-			// writers, its log is complete. Other failures are reported elsewhere.
+			// Add the database's last commits to the transaction log. Ignore an error, because the commits that
+			// are already in the log must be archived in any case.
 			_, _ = d.Flush(ctx)
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {

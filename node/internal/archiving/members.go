@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// members returns the cluster's members in the form stored in an owner record.
+// members returns the names and addresses of the cluster's members, in the form that the archive's cluster.json
+// stores.
 func (a *Archives) members() (all []owner.Member) {
 	for _, m := range a.Cluster.State().Members() {
 		all = append(all, owner.Member{Name: m.Name, Address: m.Address})
@@ -17,8 +18,8 @@ func (a *Archives) members() (all []owner.Member) {
 	return all
 }
 
-// MaintainOwnerRecords keeps the member list in every destination's owner record up to date until ctx is
-// done.
+// MaintainOwnerRecords keeps the list of cluster members up to date in each destination's cluster.json, until
+// ctx is done.
 func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 	var all errgroup.Group
 	for _, s := range a.destinations {
@@ -27,13 +28,13 @@ func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 	return all.Wait()
 }
 
-// ownerRetryDelay is the delay before the first retry of a failed update of an owner record. The delay
-// doubles with each failure, up to ownershipTTL.
+// ownerRetryDelay is the delay before the first retry of a failed update of a destination's cluster.json. The
+// delay doubles with each failure, up to ownershipTTL.
 const ownerRetryDelay = 2 * time.Second
 
-// maintainOwnerRecord updates one destination's owner record at the start of the term and whenever the
-// members change. It retries after a failure. It also records the failure for the status, because an
-// archiver with nothing to upload would not notice it.
+// maintainOwnerRecord updates one destination's cluster.json when this node becomes primary and whenever the
+// cluster's members change. It retries after a failure. It also records the failure for the status, because an
+// archiver with nothing to upload would not notice that the destination is failing.
 func (a *Archives) maintainOwnerRecord(ctx context.Context, dest *destination) error {
 	var recorded []owner.Member
 	epoch, retry := a.Cluster.State().Primary.Epoch, ownerRetryDelay

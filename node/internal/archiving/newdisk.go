@@ -42,8 +42,8 @@ func (a *Archives) SnapshotToNewDisk(ctx context.Context, name string) (api.Snap
 	return made, err
 }
 
-// emptyDestinations returns the destinations that have no owner record, and the errors of those that could
-// not be read.
+// emptyDestinations returns the destinations that belong to no cluster, and the errors of those that could not
+// be read.
 func (a *Archives) emptyDestinations(ctx context.Context) (empty []*destination, unreadable error) {
 	ctx, cancel := context.WithTimeout(ctx, emptyCheckTimeout)
 	defer cancel()
@@ -68,14 +68,15 @@ func (a *Archives) emptyDestinations(ctx context.Context) (empty []*destination,
 	return empty, errors.Join(slices.DeleteFunc(errs, isEmpty)...)
 }
 
-// initialize claims an empty destination, even if this node has seen an archive there before, and archives
-// all databases to it. If the process dies after the claim, the next primary finds the databases missing and
-// uploads them.
+// initialize starts a new archive in an empty destination whose disk was replaced or wiped. It makes this
+// cluster the destination's owner and then uploads all databases. If the process dies between the two steps,
+// the next primary finds the databases missing and uploads them.
 func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) error {
 	return to.Reset(ctx, func(ctx context.Context) error {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		// Open and probe the store again: it is another disk, and cached encryption keys belong to the old one.
+		// The destination's disk has been replaced, so open and check its store again. The old store may have
+		// cached encryption keys from the old disk.
 		s.store, s.probed, s.ownerCheckedAt = nil, false, time.Time{}
 		if _, err := s.writableStoreLocked(ctx, true); err != nil {
 			return err

@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// maxObserveInterval is the longest pause between two attempts to find the archive in a directory.
+// maxObserveInterval is the longest pause between two checks of whether the cluster's archive has appeared in a
+// configured archive directory.
 const maxObserveInterval = time.Minute
 
 // ObserveDirectories waits until the cluster's archive appears in each destination that is a directory, and
@@ -47,7 +48,8 @@ func (s *destination) observe(ctx context.Context) {
 	}
 }
 
-// markIfOwned writes the marker file if st belongs to this cluster, and otherwise returns an error.
+// markIfOwned records in a local file that this node has seen the cluster's archive in st. It returns an error
+// if st does not belong to this cluster.
 func (s *destination) markIfOwned(ctx context.Context, st store.Store) error {
 	if err := s.archives.checkOwned(ctx, st); err != nil {
 		return err

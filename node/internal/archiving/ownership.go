@@ -13,10 +13,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/identity"
 )
 
-// Ownership describes, for a cluster about to be bootstrapped, who owns each destination of the archive and
-// which destinations it can be restored from.
+// Ownership describes which cluster owns each destination of the archive. A bootstrap uses it to decide which
+// destinations to claim and which to restore from.
 type Ownership struct {
-	Cluster string             // ID of the cluster whose owner record matches this node's token, or "" if none does.
+	// Cluster is the ID of the cluster that has claimed a destination with this node's token, or "" if there is
+	// no such destination.
+	Cluster string
 	Owned   []DestinationOwner // the readable destinations that have an owner
 
 	opts     OwnershipOptions
@@ -24,7 +26,7 @@ type Ownership struct {
 	silent   []string              // URLs of the readable destinations that have since stopped responding
 }
 
-// DestinationOwner is the owner record of one destination.
+// DestinationOwner pairs an archive destination with the cluster that owns it.
 type DestinationOwner struct {
 	URL   string
 	Owner owner.Owner
@@ -42,14 +44,15 @@ type OwnershipOptions struct {
 type readableDestination struct {
 	store   store.Store
 	owner   owner.Owner
-	unowned bool // the destination has no owner record
+	unowned bool // no cluster owns the destination
 }
 
-// FindOwnership reads the owner record of each destination. It returns a [*owner.ForeignError] if a
+// FindOwnership determines which cluster owns each destination. It returns a [*owner.ForeignError] if a
 // destination belongs to another cluster and o.Adopt is false.
 //
-// An unreadable destination is skipped if a readable one belongs to this cluster; it is updated later, when
-// it becomes reachable. Otherwise it is an error, because it may hold this cluster's data.
+// An unreadable destination is skipped if a readable one belongs to this cluster. The primary updates the
+// skipped destination when it becomes reachable. If no readable destination belongs to this cluster, an
+// unreadable one is an error, because it may hold this cluster's data.
 func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) {
 	p := &Ownership{opts: o}
 	var unread []error
@@ -82,8 +85,8 @@ func FindOwnership(ctx context.Context, o OwnershipOptions) (*Ownership, error) 
 	return p, nil
 }
 
-// readAll reads the owner records of all destinations concurrently. Once one of them belongs to this cluster, it
-// waits at most [restore.ShortPatience] for the others.
+// readAll reads the owner of each destination concurrently. Once it finds a destination that belongs to this
+// cluster, it waits at most [restore.ShortPatience] for the others.
 func (p *Ownership) readAll(ctx context.Context) ([]readableDestination, []error) {
 	var places []restore.Place
 	for _, url := range p.opts.URLs {
@@ -115,8 +118,8 @@ func (p *Ownership) read(ctx context.Context, url string) (dest readableDestinat
 	return dest, err
 }
 
-// owns reports whether a destination belongs to the cluster being bootstrapped: its owner record has that
-// cluster's ID and matches this node's token.
+// owns reports whether a destination belongs to the cluster being bootstrapped. The destination must have been
+// claimed with that cluster's ID and with this node's token.
 func (p *Ownership) owns(dest readableDestination) bool {
 	return !dest.unowned && dest.owner.Cluster == p.Cluster && dest.owner.ProvedBy(p.opts.Key)
 }
@@ -130,8 +133,9 @@ func (p *Ownership) URLs() string {
 	return strings.Join(all, ", ")
 }
 
-// RestoreSources returns the destinations from which to restore databases. If any destination has an owner,
-// the unowned ones are omitted because their content is of unknown origin.
+// RestoreSources returns the destinations from which to restore databases. It omits those that have stopped
+// responding. If any destination has an owner, it also omits the unowned ones, because their content is of
+// unknown origin.
 func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
@@ -142,8 +146,9 @@ func (p *Ownership) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// Claim makes the cluster the owner of every readable destination and returns the cluster's ID. If the
-// cluster is new, Claim first calls save, which must make the token durable.
+// Claim makes the cluster the owner of the readable destinations and returns the cluster's ID. It skips a
+// destination that it cannot write to, as long as the cluster owns another one. If the cluster is new, Claim
+// first calls the save function, which must make the token durable.
 func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, err error) {
 	id = p.Cluster
 	if id == "" {
@@ -165,7 +170,8 @@ func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, er
 	})
 }
 
-// HighestEpoch returns the highest epoch in this cluster's owner records, or 0 if it owns no destination.
+// HighestEpoch returns the highest epoch recorded by the archive destinations that belong to this cluster, or 0
+// if none belongs to it.
 func (p *Ownership) HighestEpoch() (epoch uint64) {
 	for _, at := range p.readable {
 		if p.owns(at) {
@@ -175,8 +181,9 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew locks out any nodes that still run from before the cluster was restored from the archive. In each
-// destination that the cluster owns, it records that the restored cluster uses epochs above floor.
+// Renew records, in the destinations that the cluster owns, that the restored cluster uses epochs above floor.
+// Nodes that were running before the restore started in a lower epoch, so they can no longer write to those
+// destinations.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	return p.writeAll(func(at readableDestination) error {
 		if !p.owns(at) {
@@ -186,9 +193,10 @@ func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	})
 }
 
-// writeAll calls write for each readable destination. It tolerates failures as long as one destination
-// succeeds. However, it fails if another process has claimed or changed a destination, because two clusters
-// could otherwise start from one archive.
+// writeAll calls the write function for each destination that [FindOwnership] could read and that still
+// responds. It tolerates failures as long as one call succeeds. However, it fails if another process has
+// claimed or changed a destination in the meantime. That process may be bootstrapping too, and two clusters
+// must not start from one archive.
 func (p *Ownership) writeAll(write func(readableDestination) error) error {
 	var errs []error
 	for _, at := range p.readable {

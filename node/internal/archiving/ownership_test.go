@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// FindOwnership gives up on a destination that does not respond, and logs a warning, only if another
-// destination belongs to the cluster. Otherwise it keeps waiting.
+// FindOwnership keeps waiting for an unresponsive destination that may hold the cluster's only data. If another
+// destination belongs to the cluster, it skips the unresponsive one after a short wait and logs a warning.
 func TestOwnershipSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte(strings.Repeat("k", 32))

@@ -10,10 +10,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withResponsiveSources calls read with [Ownership.RestoreSources]. If a destination stops responding in the
-// meantime, it cancels read, excludes that destination from all further reads and writes, and calls read again.
+// withResponsiveSources calls the read function with [Ownership.RestoreSources]. If one of several destinations
+// stops responding meanwhile, it cancels the call and repeats it without that destination. The destination is
+// also excluded from the bootstrap's later reads and writes.
 //
-// A timeout on read itself would abandon a destination that is merely slow to list, and lose its newer commits.
+// Separate small requests detect an unresponsive destination. A timeout on the read function would also drop a
+// destination that is merely slow, and that destination may hold the newest commits.
 func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Place) error) error {
 	for {
 		sources := p.RestoreSources()
@@ -28,7 +30,8 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 		}()
 		err := read(attempt, sources)
 		cancel()
-		// The result of a canceled read is discarded even without an error, since it may lack a healthy destination.
+		// If a destination stopped responding, discard the result of the read function even if it returned no
+		// error. The cancellation may have made it skip a healthy destination too.
 		silent := <-watched
 		if len(silent) == 0 {
 			return err
@@ -41,8 +44,9 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 	}
 }
 
-// awaitSilent reads the owner records of the sources repeatedly. It returns the URLs of those that do not respond
-// within [restore.ShortPatience] of one that belongs to this cluster, or nil when ctx is done.
+// awaitSilent polls the sources until some of them stop responding, and returns their URLs. It returns nil when
+// ctx is done. In each poll, it waits for a response from a source that belongs to this cluster. The other
+// sources then have [restore.ShortPatience] to respond.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,
@@ -63,7 +67,7 @@ func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (u
 	return urls
 }
 
-// isSilent reports whether a destination has stopped responding since its owner record was first read.
+// isSilent reports whether a destination has stopped responding since [FindOwnership] read it.
 func (p *Ownership) isSilent(dest readableDestination) bool {
 	return slices.Contains(p.silent, dest.store.URL())
 }

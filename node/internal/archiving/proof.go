@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// proofTimeout limits one attempt to update the archive's owner records for a new cluster token.
-	// proofRetryInterval is the delay between attempts.
+	// proofTimeout limits one attempt, during a token rotation, to make the archive's destinations accept the
+	// new cluster token. proofRetryInterval is the delay between attempts.
 	proofTimeout       = 30 * time.Second
 	proofRetryInterval = time.Second
 )
 
-// Keys returns one key per cluster token. A key that matches an archive's owner record proves that this
-// cluster owns the archive. New owner records use the first key.
+// Keys returns the keys with which this cluster proves that it owns an archive, one per cluster token. The
+// first key belongs to the token in use, and is the key with which new destinations are claimed.
 func (a *Archives) Keys() (keys [][]byte) {
 	for _, t := range a.Cluster.Tokens() {
 		keys = append(keys, t.ArchiveKey())
@@ -61,8 +61,9 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 // changed phase.
 var errSuperseded = errors.New("this node is no longer primary, or the token rotation has advanced")
 
-// renewProofsOnce updates every destination's owner record for the new token, and then reports that to the
-// cluster. It does nothing unless this node is primary and a token rotation is waiting for the archive.
+// renewProofsOnce performs the archive's part of a token rotation. It updates the token-derived proof of
+// ownership in every destination, and then confirms the update to the cluster. It does nothing unless this node
+// is primary and the rotation's current phase still needs that update.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
@@ -70,8 +71,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	// Every destination must succeed. A destination whose owner record matched only the old token would reject
-	// this cluster after the rotation.
+	// Confirm the update only if every destination has been updated. A destination that accepted only the old
+	// token would reject this cluster after the rotation.
 	all, errs := true, []error(nil)
 	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -83,9 +84,11 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates one destination's owner record for the current phase of the token rotation. It returns
-// false and no error if this node has not loaded the tokens for that phase yet. It does the same if the
-// update is obsolete, because the node is no longer primary or the rotation has moved on.
+// renewProof updates which cluster tokens prove ownership of one destination during a token rotation. It adds
+// the new token or, in the last phase, removes the old one.
+//
+// It returns false and no error if this node has not loaded the required tokens yet. It does the same if the
+// node is no longer primary or the rotation has moved on.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// ArchivedRecovery checks whether another member of this cluster has run "lsnode recover" and taken over
-// the archive. It returns the newest such recovery, or the zero value. It fails if no destination records
-// one and some destination cannot be read.
+// ArchivedRecovery checks whether another member of this cluster has run "lsnode recover" and taken over the
+// archive. It returns the newest such recovery, or the zero value. If it finds no recovery, it returns the
+// errors of any destinations that could not be read.
 func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.ArchivedRecovery, err error) {
 	owners, errs := make([]owner.Owner, len(a.destinations)), make([]error, len(a.destinations))
 	var wg sync.WaitGroup
@@ -22,7 +22,9 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Match by cluster ID and not by token, because the recovered cluster may have rotated its token.
+	// Keep only the destinations that show that another member has run "lsnode recover" and taken over the
+	// archive. Recognize this cluster by its ID and not by its token, because that member may have rotated the
+	// token since.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

@@ -32,8 +32,8 @@ func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 	return all
 }
 
-// listRestorable is like Restorable for one destination and the named databases. The results are in the order
-// of names.
+// listRestorable is like [Archives.Restorable] for one destination. It returns one result per named database,
+// in the same order.
 func (a *Archives) listRestorable(ctx context.Context, url string, names []string) (all []api.Restorable) {
 	st, err := a.OpenOwned(ctx, url)
 	for _, name := range names {

@@ -25,7 +25,8 @@ type Rollbacks struct {
 	sync     func(ctx context.Context, database string) (api.Synced, error)
 }
 
-// NewRollbacks returns a Rollbacks. sync must block until a database's commits are durable on a quorum.
+// NewRollbacks returns a Rollbacks. The sync function must block until a database's commits are durable on a
+// quorum.
 func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string) (api.Synced, error)) *Rollbacks {
 	return &Rollbacks{Roles: r, archives: a, sync: sync}
 }
@@ -35,7 +36,7 @@ const (
 	// as a restore point. It is short because applications may wait as little as one second for a lock.
 	rollbackHoldTimeout = 500 * time.Millisecond
 	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt is repeated only if
-	// rollbackHoldTimeout expired.
+	// recording the pre-rollback state as a restore point took longer than rollbackHoldTimeout.
 	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.
@@ -47,17 +48,20 @@ type rollback struct {
 	d     *database.Database
 	term  *role.Session
 	point *restore.Point
-	exact bool // reject a point that may lack commits made before the requested time
+	// exact makes the rollback fail if the restore point may lack commits made before the requested time.
+	exact bool
 
 	target restore.Target
-	silent []string // an error message for each destination that did not respond to the search for the point
+	// silent holds an error message for each archive destination that did not respond during the search for the
+	// restore point.
+	silent []string
 
 	archives *Archives
 }
 
-// Run rolls the named database back to a point in the archive; with preview it only reports that point. It
-// restores the earlier content to a temporary file, compares it with the database while writers are
-// blocked, and writes only the pages that differ.
+// Run rolls the named database back to a restore point in the archive. It restores the earlier content to a
+// temporary file, compares it with the database while writers are blocked, and writes only the pages that
+// differ. If preview is true, Run only reports the restore point.
 func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview bool) (result api.RolledBack, err error) {
 	defer func() {
 		if err != nil {
@@ -88,7 +92,9 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if err != nil {
 		return result, err
 	}
-	result = r.describe(before.TXID) // run may have fallen back to another destination's point
+	// Describe the rollback again, because r.run may have switched to a restore point from another archive
+	// destination.
+	result = r.describe(before.TXID)
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
 	synced, err := b.sync(ctx, name)
 	if err != nil {
@@ -98,8 +104,8 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	return result, nil
 }
 
-// describe returns the response to the rollback request, without the fields that are known only afterwards.
-// from is the database's TXID before the rollback.
+// describe returns the response to the rollback request, without the fields that are known only after the
+// rollback. The argument is the database's TXID before the rollback.
 func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	result := api.RolledBack{
 		Database: r.d.Name, From: from.String(), To: r.point.Position.TXID.String(),
@@ -109,8 +115,8 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	// Warn of unresponsive destinations, unless the point is exactly the requested transaction and so cannot be
-	// improved on.
+	// A destination that did not respond may have a restore point closer to the target, so warn about it. No
+	// warning is needed if the chosen restore point is exactly the requested transaction.
 	if r.point.Position.TXID != r.target.TXID {
 		for _, why := range r.silent {
 			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
@@ -164,13 +170,14 @@ func (b *Rollbacks) prepare(ctx context.Context, name string, to api.Point) (*ro
 	return back, err
 }
 
-// checkExact returns an error if the request demands an exact point and p may not be one.
+// checkExact enforces --exact. If that flag is set, it returns an error if the restore point p may lack commits
+// made before the requested time.
 func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// This destination's archive ends before the requested time, and one that did not respond may have later
-	// commits.
+	// The restore point is the last commit in its archive destination. Another destination did not respond, and
+	// may have later commits from before the requested time. The restore point could therefore be incomplete.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))
@@ -232,8 +239,8 @@ func (r *rollback) run(ctx context.Context) (before walstream.Position, pages in
 	}
 }
 
-// awaitArchived waits until the archive has the pre-rollback state, so that the rollback can be undone.
-// After a timeout it only logs a warning; archiving continues in the background.
+// awaitArchived waits until the archive has the pre-rollback state, so that the rollback can be undone. After
+// an error or a timeout it only logs a warning, and archiving continues in the background.
 func (r *rollback) awaitArchived(ctx context.Context, before walstream.Position) {
 	ctx, cancel := context.WithTimeout(ctx, rollbackArchiveTimeout)
 	defer cancel()

@@ -49,9 +49,9 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	return places
 }
 
-// reportedStatus describes each destination on a node that runs no archiver, from what the primary has
-// reported. If the argument primary is true, this node is itself the primary and has failed to start its
-// archiver.
+// reportedStatus describes each destination from what the primary has reported. It is normally called on a
+// follower. If it is called on a primary whose archiver failed to start, the first argument is true and every
+// destination is reported as failing.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	for i, s := range a.destinations {
@@ -70,8 +70,8 @@ func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.Arc
 	return places
 }
 
-// primaryDatabaseStatus returns the archive status of one database as the primary sees it. The empty
-// argument is true if the database has no commit to archive yet.
+// primaryDatabaseStatus returns the archive status of one database as the primary sees it. Set empty to true if
+// the database has no commit to archive yet.
 func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval time.Duration,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: name, Backlog: s.Transactions, BacklogBytes: s.Bytes}
@@ -90,8 +90,8 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// The archiver has not seen the database in the store since this node became primary. Progress recorded
-	// before that may refer to a different store.
+	// The state is unknown until this primary has seen the database in the store. Progress recorded in an
+	// earlier term is no evidence, because it may refer to a different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
@@ -132,7 +132,9 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	from := d.From.TXID
 	if a.Config.Archive != "" {
 		reports := a.reports()
-		for place := range a.destinations { // a commit can be restored if any destination has it
+		// Find the highest TXID that any archive destination has. Dropped commits up to that TXID are not
+		// counted, because they are archived.
+		for place := range a.destinations {
 			from = max(from, a.report(reports, d.Database, place).TXID)
 		}
 	}

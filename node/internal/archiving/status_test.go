@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower uses the archive state that the primary reported only if it is recent, from the current term,
-// and about the same destination. With a single destination on both nodes, the URLs may differ.
+// A follower uses the archive state that the primary reported only if it is recent, from the current term, and
+// about the same destination. Destinations are matched by URL, except when both nodes have just one.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {

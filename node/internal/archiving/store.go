@@ -64,7 +64,8 @@ func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name str
 	return p, err
 }
 
-// search implements FindIn. It also returns the errors of the destinations that it could not use.
+// search implements FindIn. If it finds a restore point, it also returns the errors of the destinations that it
+// could not use.
 func (a *Archives) search(ctx context.Context, sources []restore.Place, name string, target restore.Target,
 	timeout time.Duration) (p *restore.Point, failures []error, err error) {
 	search := restore.Search{Timeout: timeout}
@@ -80,8 +81,9 @@ func (a *Archives) search(ctx context.Context, sources []restore.Place, name str
 	return p, failures, err
 }
 
-// ReadPoint calls read with p. If p's destination turns out to be damaged, unreadable or stalled, it calls
-// read again with a point from another destination, if there is one.
+// ReadPoint passes the restore point p to the read function. If p's destination turns out to be damaged,
+// unreadable or stalled, it calls the function again with a restore point from another destination, if there is
+// one.
 func (a *Archives) ReadPoint(ctx context.Context, p *restore.Point, read func(*restore.Point) error) error {
 	return p.Use(ctx, func(why error) { a.logUnusableDestination(p.Plan.Database, why) }, read)
 }
@@ -90,17 +92,17 @@ func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
-// recovery describes the cluster's last "lsnode recover", in the form that the archive's owner record
-// stores.
+// recovery describes the cluster's last "lsnode recover", for comparison with the recovery that an archive
+// destination records.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}
 }
 
-// syncEpochFloor raises a destination's minimum epoch to the highest one seen at any destination. Restoring a
-// cluster from its archive raises that minimum to lock out the old nodes, but a destination that was
-// unreachable during the restore still has the old value. With only one destination, syncEpochFloor does
-// nothing.
+// syncEpochFloor raises a destination's minimum epoch to the highest one that this node knows. Restoring a
+// cluster from its archive raises that minimum to lock out the nodes from before the restore. A destination
+// that was unreachable during the restore still has the old value. With only one destination, syncEpochFloor
+// does nothing.
 func (a *Archives) syncEpochFloor(ctx context.Context, st store.Store) error {
 	if len(a.destinations) < 2 {
 		return nil

@@ -93,7 +93,8 @@ func setProofs(db *api.ArchiveDatabase, proven, tested archiver.Proof) {
 	if proven.TXID != 0 {
 		db.ProvenTXID, db.ProvenAt = proven.TXID.String(), proven.At.UTC().Format(time.RFC3339)
 	}
-	// After damage is repaired, the archiver clears the time of the last test until a new test passes.
+	// Omit a test restore that has no time. The archiver clears the time when it repairs damage that a test
+	// found, and sets it again when a new test passes.
 	if tested.TXID != 0 && !tested.At.IsZero() {
 		db.TestedTXID, db.TestedAt = tested.TXID.String(), tested.At.UTC().Format(time.RFC3339)
 	}

@@ -18,7 +18,7 @@ const (
 	// testRestoreUnreachableTimeout is how long to keep polling a node that has responded before and is now
 	// unreachable.
 	testRestoreUnreachableTimeout = 30 * time.Second
-	// testRestorePollInterval is the delay between two requests.
+	// testRestorePollInterval is the delay between two requests to the node that runs a test restore.
 	testRestorePollInterval = time.Second
 )
 

@@ -57,8 +57,8 @@ func (r *testRestoreJob) matches(q TestRestoreRequest) bool {
 	return r.Database == q.Database && r.Place == q.Place
 }
 
-// NewTestRestoreRunner returns a runner that calls restore for each test restore. damaged reports whether
-// an error from restore shows that the archive is damaged.
+// NewTestRestoreRunner returns a runner that calls the first function to perform each test restore. The second
+// function reports whether an error from the first shows that the archive is damaged.
 func NewTestRestoreRunner(restore func(context.Context, TestRestoreRequest) (restore.Result, error), damaged func(error) bool) *TestRestoreRunner {
 	r := &TestRestoreRunner{restore: restore, damaged: damaged}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
@@ -71,9 +71,9 @@ func (r *TestRestoreRunner) Close() {
 	r.work.Wait()
 }
 
-// Poll starts the requested restore unless it is already running, and waits up to testRestoreRequestTimeout
-// for the result. It returns the zero response if the restore is not done or if a different restore
-// occupies the runner.
+// Poll starts the requested test restore if the runner is idle, and waits up to testRestoreRequestTimeout for
+// the result. It returns the zero response if the restore is not done or if a different restore occupies the
+// runner.
 func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) TestRestoreResponse {
 	ctx, cancel := context.WithTimeout(ctx, testRestoreRequestTimeout)
 	defer cancel()
@@ -90,8 +90,8 @@ func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) Test
 	return job.response
 }
 
-// startOrJoin returns the current job, which may be for another request than q. If there is none, it starts
-// one for q. If the job matches q, its idle timer is restarted.
+// startOrJoin returns the current job, or starts a job for q if there is none. The current job may belong to a
+// different request. If it matches q, its idle timer is restarted.
 func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -120,7 +120,7 @@ func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	return job
 }
 
-// release frees the runner for the next job, if old is still the current one.
+// release frees the runner for the next job, unless another job has already replaced the given one.
 func (r *TestRestoreRunner) release(old *testRestoreJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

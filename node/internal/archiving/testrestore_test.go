@@ -65,7 +65,8 @@ func (n *fakeNodes) call(ctx context.Context, node string, q archiving.TestResto
 	return nil
 }
 
-// The first capable node runs the restore. If it finds damage, no further node is tried.
+// DelegateTestRestore tries the nodes in the given order, and skips those that are unreachable or cannot run
+// the test restore. It stops at the first node that succeeds or finds damage in the archive.
 func TestDelegateTestRestore(t *testing.T) {
 	for _, c := range []struct {
 		ask, began string
@@ -108,7 +109,8 @@ func TestRestoreSurvivesFailover(t *testing.T) {
 	})
 }
 
-// A restore that is no longer polled is canceled, so that the next database can be restored.
+// A node cancels a test restore when the requester stops polling for the result, so that the node can test
+// another database.
 func TestAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newFakeNodes(t, "good"), time.Now()

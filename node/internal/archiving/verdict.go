@@ -41,8 +41,8 @@ type verdict struct {
 	Errors map[string]string `json:"errors,omitempty"` // error text by database name
 }
 
-// verdicts is the primary's response to [MethodVerdict]. The unexported fields record which primary sent
-// it, and when.
+// verdicts is the state of all archive destinations, which the primary sends in response to [MethodVerdict].
+// The unexported fields are not sent. The receiving node uses them to record which primary it asked, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
 
@@ -78,7 +78,9 @@ func (v *verdicts) forDestination(url string, count int, primary state.Primary, 
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")
 	}
-	if count == 1 && len(v.Places) == 1 { // nodes may use different URLs for their only destination
+	// If this node and the primary each have one destination, assume that it is the same one, even if the URLs
+	// differ.
+	if count == 1 && len(v.Places) == 1 {
 		return v.Places[0]
 	}
 	id := fanout.ID(url)
@@ -120,8 +122,8 @@ func (a *Archives) WatchPrimary(ctx context.Context) error {
 	return nil
 }
 
-// pollVerdict asks the primary once for the state of the archive. After a failure the previous response
-// stays in use until verdictTTL expires.
+// pollVerdict asks the primary once for the state of the archive. After a failure, the previous response stays
+// in use until it is older than verdictTTL or the primary changes.
 func (a *Archives) pollVerdict(ctx context.Context, primary state.Primary) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTimeout)
 	defer cancel()

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// restarted is a fake Reclaimer: node "a", which handed the primary role to "b" at shutdown and has started
-// again.
+// restarted simulates node "a", which handed the primary role to "b" at shutdown and has started again. It
+// implements [Reclaimer], so it can ask to get that role back.
 type restarted struct {
 	node
 	t          *testing.T

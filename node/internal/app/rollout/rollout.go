@@ -2,12 +2,12 @@
 //
 //	lock on the primary ─▶ check all hosts ─▶ restart the primary's host ─▶ restart the others, by name
 //
-// The node that received the request runs the rollout. The primary's host goes first, because migrations
-// run there. A rollout belongs to one epoch: it stops if the primary changes, since the order is then wrong.
+// The node that received the request runs the rollout. The primary's host goes first, because migrations run
+// there. A rollout belongs to one epoch: it stops if the primary changes, since the order is then wrong.
 //
 // A [Lock] in the primary's memory keeps rollouts from overlapping. It expires unless it is renewed, so a
-// rollout whose node dies leaves nothing behind. Nothing is stored: an incomplete rollout is repeated from
-// the beginning.
+// rollout whose node dies leaves nothing behind. No progress is stored, so an incomplete rollout cannot be
+// resumed, only run again.
 package rollout
 
 import (
@@ -24,10 +24,11 @@ import (
 )
 
 const (
-	// callTimeout limits each request to another node that does not wait for an application.
+	// callTimeout limits each request that locks the rollout or checks a host. It does not apply to the request
+	// that restarts an application.
 	callTimeout = 10 * time.Second
-	// stopAllowance is how much longer the coordinator waits than a host's own restart timeout. The host thus
-	// times out first, and its more specific error reaches the user.
+	// stopAllowance is how much longer a rollout waits for a host than the host's own restart timeout. The host
+	// thus times out first, and its more specific error reaches the user.
 	stopAllowance = 15 * time.Second
 	// renewInterval is how often a rollout renews its lock.
 	renewInterval = time.Second
@@ -45,7 +46,9 @@ type Host struct {
 
 // Restart asks one host to restart its application.
 type Restart struct {
-	Epoch   uint64        `json:"epoch"` // the host stops waiting for its application when a later epoch begins
+	// Epoch is the epoch in which the rollout started. If a later epoch begins, the host stops waiting for the
+	// restart to finish and reports an error.
+	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
 }
 
@@ -66,7 +69,8 @@ type Cluster interface {
 	Primary() (id string, epoch uint64)
 	// Lock passes req to the [Lock] of the given node. It fails unless that node is primary in req.Epoch.
 	Lock(ctx context.Context, node string, req LockRequest) error
-	// Check reports whether a node has an application. It fails if the node could not restart it now.
+	// Check reports whether a node has an application. It fails if the node is not able to restart the
+	// application now.
 	Check(ctx context.Context, node string) (hasApplication bool, err error)
 	// Restart blocks until the node has restarted its application, or has failed to.
 	Restart(ctx context.Context, node string, req Restart) (Result, error)
@@ -122,8 +126,8 @@ func Run(ctx context.Context, c Cluster, self string, req api.RestartApp, report
 	return api.RestartStep{Step: api.RestartDone}
 }
 
-// selectHosts returns the hosts to restart. If only is not empty, that is the one host with this name or ID.
-// Otherwise it is all hosts, the primary first and the others by name.
+// selectHosts returns the hosts to restart: the primary first, then the others sorted by name. If the last
+// argument is not empty, it returns just the host with that name or ID.
 func selectHosts(all []Host, primary, only string) ([]Host, error) {
 	if only != "" {
 		at := slices.IndexFunc(all, func(h Host) bool { return h.Name == only || h.ID == only })
@@ -181,8 +185,8 @@ func (r *rollout) mayContinue(ctx context.Context) error {
 	return r.sendLock(ctx, r.lock)
 }
 
-// restart restarts the application on one host and reports the progress, leaving failures to the caller. It
-// ignores the cancellation of ctx, so that the rollout keeps its lock while the host is restarting.
+// restart restarts the application on one host and reports the progress. The caller reports a failure.
+// Canceling ctx does not interrupt the call, so the rollout keeps its lock while the host is restarting.
 func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Result {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
 	defer cancel()
@@ -213,7 +217,7 @@ func (r *rollout) sendLock(ctx context.Context, req LockRequest) error {
 func (r *rollout) holdLock(ctx context.Context) (release func()) {
 	ctx = context.WithoutCancel(ctx)
 	stop, done := make(chan struct{}), make(chan struct{})
-	go func() { // release waits for this goroutine
+	go func() { // the returned function waits for this goroutine
 		defer close(done)
 		for {
 			select {

@@ -14,8 +14,10 @@ import (
 
 // fakeCluster has the hosts a, b and c, of which b is primary, and a witness. A restart takes a minute.
 type fakeCluster struct {
-	lock            Lock
-	down, bare, old string            // the host that is dead, has no application, or runs an older version
+	lock Lock
+	// down names a host that is dead, and old names a host that runs an older lsnode version. bare holds the
+	// one-letter names of the hosts that have no application.
+	down, bare, old string
 	results         map[string]Result // by host
 	during          func(node string) // called during each restart
 
@@ -64,7 +66,8 @@ func (c *fakeCluster) run(ctx context.Context, node string) api.RestartStep {
 	return Run(ctx, c, "a", api.RestartApp{Node: node, Timeout: time.Hour}, func(api.RestartStep) {})
 }
 
-// want checks the order of the restarts and the final step. An empty text stands for success.
+// want checks which hosts were restarted, in order, and how the rollout ended. The text argument is part of the
+// expected failure message, or empty if the rollout must succeed.
 func (c *fakeCluster) want(t *testing.T, end api.RestartStep, restarted, text string) {
 	t.Helper()
 	if c.restarted != restarted || (end.Step == api.RestartDone) != (text == "") || !strings.Contains(end.Text, text) {
@@ -111,7 +114,8 @@ func TestConcurrentRolloutIsRefused(t *testing.T) {
 		}
 		c.want(t, c.run(t.Context(), ""), "bac", "")
 		c.during = nil
-		c.want(t, c.run(t.Context(), "c"), "bacc", "") // the lock has been released
+		// The finished rollout has released its lock, so a new rollout succeeds.
+		c.want(t, c.run(t.Context(), "c"), "bacc", "")
 	})
 }
 

@@ -69,7 +69,9 @@ func (a *Archiver) Forget(name string) {
 
 // SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	for _, p := range a.destinations { // All archivers reject the same policies, so an error leaves all of them unchanged.
+	// All archivers reject the same policies. An error thus comes from the first archiver, before any of them
+	// has changed.
+	for _, p := range a.destinations {
 		if err := p.SetPolicy(policy); err != nil {
 			return err
 		}
@@ -85,11 +87,11 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint makes txid, the last logged transaction, a restore point at every destination.
+// PinRestorePoint asks every destination to make txid, the last logged transaction, a restore point.
 //
-// A destination tracks only one pending point, so the new point replaces an earlier one that is not archived
-// there yet. Callers therefore call [Archiver.Flush] first, which ensures that at least one destination has
-// the earlier point.
+// A destination remembers only one requested restore point. If it has not archived the previous one yet, it
+// forgets that one. Call [Archiver.Flush] first, so that at least one destination has archived the previous
+// restore point.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {
@@ -133,8 +135,8 @@ type outcome struct {
 	err error
 }
 
-// runAll calls do concurrently for each destination. The returned channel delivers the outcomes in order of
-// completion and is then closed.
+// runAll calls the given function concurrently for each destination. The returned channel delivers the outcomes
+// in order of completion and is then closed.
 func (a *Archiver) runAll(ctx context.Context, do func(context.Context, Destination) (walstream.Position, error)) <-chan outcome {
 	outcomes := make(chan outcome, len(a.destinations))
 	var all sync.WaitGroup
@@ -154,8 +156,8 @@ func (a *Archiver) runAll(ctx context.Context, do func(context.Context, Destinat
 	return outcomes
 }
 
-// firstSuccess calls do for all destinations and returns the first successful outcome, canceling the other
-// calls. If all fail, it returns their joined errors.
+// firstSuccess calls the given function concurrently for each destination. It returns the first successful
+// outcome and cancels the other calls. If all fail, it returns their joined errors.
 func (a *Archiver) firstSuccess(ctx context.Context,
 	do func(context.Context, Destination) (walstream.Position, error)) (outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -204,7 +206,8 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 // the lowest TXID, which is zero if any destination failed, and the joined errors of the failed destinations.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
-	// Test every destination even after a failure, because a restore would then depend on the others.
+	// Test every destination even after one fails, because a real restore would then depend on the remaining
+	// ones.
 	for i, p := range a.destinations {
 		proof, err := p.Test(ctx, name)
 		if err != nil {

@@ -4,8 +4,8 @@
 //	transactions ┤
 //	             └─▶ archiver.Archiver ─▶ another destination
 //
-// Destinations do not wait for each other: each has its own position, retention and errors. A flush or
-// snapshot succeeds as soon as one destination completes it. The progress of all destinations is stored in
-// one record per database in the replicated state. Earlier versions read only the first destination's part
-// of that record.
+// Destinations do not wait for each other: each has its own position, retention and errors. [Archiver.Flush]
+// and [Archiver.Snapshot] succeed as soon as one destination is done. The progress of all destinations is
+// stored in one record per database in the replicated state. Earlier lsnode versions read only the first
+// destination's part of that record.
 package fanout

@@ -20,15 +20,16 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	// Progress at the first destination of the node that wrote the record. Earlier versions read only this.
+	// Report is the archive progress at the first destination of the primary that stored this progressRecord.
+	// Earlier lsnode versions read only this field.
 	archiver.Report
-	// Place is the ID of the destination that Report describes. It is empty if the record was written by an
-	// earlier version, which has only one destination.
+	// Place is the ID of the destination that Report describes. It is empty if the progressRecord was written
+	// by an earlier lsnode version, which supports only one destination.
 	Place  string                     `json:"place,omitempty"`
 	Others map[string]archiver.Report `json:"others,omitempty"`
 }
 
-// parse decodes a record written by [Reports.Publish] or by an earlier version.
+// parse decodes a database's archive progress, as written by [Reports.Publish] or by an earlier lsnode version.
 func parse(raw json.RawMessage) (t progressRecord, err error) {
 	if t.Report, err = archiver.ParseReport(raw); err != nil || len(raw) == 0 {
 		return t, err
@@ -49,7 +50,7 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// The node that wrote the record had only one destination, and so has this node. Assume that they are the
+	// This node has one destination, and the stored progress also covers just one. Assume that they are the
 	// same destination under different URLs.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
@@ -62,12 +63,13 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 // another primary may have overwritten that since.
 type Reports struct {
 	ids []string // destination IDs in configuration order
-	// load reads a database's record from the replicated state, and save replaces it.
+	// load reads a database's encoded archive progress from the replicated state, and save replaces it.
 	load func(db string) json.RawMessage
 	save func(ctx context.Context, db string, raw json.RawMessage) error
 
 	mu sync.Mutex
-	// Each database's latest record, in a channel that also serves as its lock. Guarded by mu.
+	// slots holds each database's latest archive progress, in a channel that also serves as its lock. The map
+	// is guarded by mu.
 	slots map[string]chan progressRecord
 }
 
@@ -116,20 +118,22 @@ func (r *Reports) Publish(ctx context.Context, db string, index int, report arch
 	if err == nil {
 		err = r.save(ctx, db, raw)
 	}
-	// Keep the record even if saving failed. It is still accurate, and the next update includes it.
+	// Cache the new progress even if saving it failed. It is still accurate, and the next call to Publish for
+	// this database saves it.
 	last <- next
 	return err
 }
 
-// slot returns the channel that holds a database's latest record. It also serves as a lock: a writer
-// receives the record and sends back the updated one.
+// slot returns the channel that holds a database's latest archive progress. The channel also serves as a lock:
+// a writer receives the value and sends back the updated one.
 func (r *Reports) slot(db string) chan progressRecord {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last := r.slots[db]
 	if last == nil {
 		last = make(chan progressRecord, 1)
-		// Ignore a record that cannot be decoded: callers of Get log it, and Publish overwrites it.
+		// Ignore stored progress that cannot be decoded, because Publish overwrites it. [Reports.Get] returns
+		// the decoding error to its callers.
 		t, _ := parse(r.load(db))
 		last <- t
 		r.slots[db] = last
@@ -142,7 +146,9 @@ func (t progressRecord) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(head, &t.Report); err != nil { // copies the format version into t
+	// Report.Encode sets the format version only in its output. Decode that output, so that t is marshaled with
+	// the version.
+	if err := json.Unmarshal(head, &t.Report); err != nil {
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}
 	raw, err := json.Marshal(t)
