@@ -8,16 +8,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Quarantine.BranchPoint reconstructs the database as it was before the quarantined commits, whether or not
-// those commits were logged. It takes the old pages from the log, or else from the cluster's current
-// database.
+// Quarantine.BranchPoint reconstructs a database as it was before the commits that a failover left behind,
+// whether or not those commits were logged. The old pages come from the log. If the log lacks them, they come
+// from a copy of the database that the cluster continued with.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		cut  walstream.TXID
 		want string
-		base bool // Restart the log at its end, so that it holds no old page images.
+		// If base is set, the test discards the log's history and keeps only its last position. The log then
+		// holds no old page images.
+		base bool
 	}{
 		{"logged and not captured", 3, "1 2", false},
 		{"only not captured", 4, "1 2 3", false},
@@ -37,7 +39,7 @@ func TestBranchPointIsKept(t *testing.T) {
 			app.Insert(4, 5)
 			s.open()
 			if tt.base {
-				dbtest.Must(t, s.d.Open(t.Context(), false)) // opening also brings the checksum table up to date
+				dbtest.Must(t, s.d.Open(t.Context(), false)) // Opening also updates the table of page checksums to the end of the log.
 				last, _ := s.d.TXLog.LastHeader("app")
 				last.Kind, last.Pre = walstream.KindBase, walstream.Position{}
 				dbtest.Must(t, s.d.TXLog.Base(&last))

@@ -48,9 +48,12 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	dbtest.Must(t, ended())
 }
 
-// An operator removes the WAL and copies a backup over the database file, while an application still has
-// both open. The application's later commits must not be logged, even by a switchover. The term must end
-// without waiting for a successor.
+// Commits to a primary's file that was overwritten must not be logged, because they may mix pages of two
+// databases.
+//
+// An operator removes the WAL and copies a backup over the file, while an application still has both open. The
+// application then commits. The switchover that the node attempts must not log that commit, and the node must
+// step down without waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -19,7 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// message returns the live message for the transaction that follows position after in the node's log.
+// message returns the message that the primary would publish to its followers for the first logged transaction
+// after the given position.
 func (s *testNode) message(after walstream.Position) *stream.Message {
 	s.t.Helper()
 	for txn, err := range s.d.TXLog.Since("app", after) {
@@ -37,7 +38,8 @@ func (s *testNode) message(after walstream.Position) *stream.Message {
 	return nil
 }
 
-// insertEach commits the rows one at a time, and returns the live message for each.
+// insertEach commits the rows one at a time. For each commit, it returns the message that the primary would
+// publish to its followers.
 func (s *testNode) insertEach(app *dbtest.Application, rows ...int) []*stream.Message {
 	s.t.Helper()
 	var messages []*stream.Message
@@ -77,7 +79,8 @@ func TestLiveMessages(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5 6")
 }
 
-// If a live message is lost, the next one reveals the gap, and the follower pulls both transactions.
+// If a message from the primary is lost, the next message reveals the gap. The follower then fetches both
+// transactions.
 func TestGapIsFilled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -91,8 +94,9 @@ func TestGapIsFilled(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// If the last live message is lost, the primary's periodic position announcements (tips) reveal that. The
-// first tip might have overtaken the message, so only the second triggers a pull.
+// A follower notices that the primary's last message was lost, because the primary periodically announces its
+// position. The first announcement might have overtaken the message, so only the second makes the follower
+// fetch the missing transaction.
 func TestLostLastMessageIsFound(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -113,7 +117,8 @@ func TestLostLastMessageIsFound(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// A transaction that is too large for a message is pulled, and is not counted as a gap.
+// If a transaction is too large for a message, the primary only announces it and the follower fetches it. The
+// follower does not count that as a gap in the messages.
 func TestAnnouncedIsPulled(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -146,7 +151,7 @@ func TestFullInbox(t *testing.T) {
 	s.following(primary, 1, timelineOf(), func(f *Follower) {
 		s.until("stream", func() bool { return s.status().State == "streaming" })
 		messages := primary.insertEach(app, 4, 5)
-		unlock := s.d.LockContent() // block the follower from applying
+		unlock := s.d.LockContent() // Keep the follower from applying transactions.
 		for range 2 * inboxSize {
 			f.Offer(messages[0])
 		}
@@ -157,8 +162,8 @@ func TestFullInbox(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// After the node has promised a higher epoch to a candidate, it logs nothing on behalf of the lower epoch,
-// whether the transaction arrives live or is pulled.
+// After a node has promised a higher epoch to a candidate, it logs no transactions on behalf of the lower
+// epoch. That holds both for transactions that the primary publishes and for those that the node fetches.
 func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -186,8 +191,8 @@ func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	})
 }
 
-// If the primary is unreachable, the follower pulls from another node, but rejects transactions that are
-// not on the timeline.
+// If the primary is unreachable, the follower fetches missing transactions from another node. It rejects
+// transactions that are not part of the cluster's history.
 func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	t.Parallel()
 	other, s, app, stop := followed(t)
@@ -220,8 +225,8 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// A primary whose lease has expired logs and ships nothing. Later application commits are quarantined as
-// uncaptured.
+// A sole voter whose lease has expired neither logs nor publishes commits. If the node later becomes a
+// follower, it saves those commits in quarantine and counts them as missing from its log.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -277,7 +282,8 @@ func TestAwait(t *testing.T) {
 	dbtest.Within(t, done, fmt.Sprintf("reach %s", primary.at(5)))
 }
 
-// A follower that is already at the primary's position when a term starts does not pull.
+// A follower that is already at the primary's position when a term starts does not request transactions from
+// the primary.
 func TestNothingToPull(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

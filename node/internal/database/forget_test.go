@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// holdOpen opens the database file as a pooled connection of the SQL worker does, until the node asks the
-// worker to close it. The result reports whether the file is still open.
+// holdOpen keeps the database file open, like a pooled connection of the node's SQL worker. It closes the file
+// when the node asks the worker to do so. The returned function reports whether the file is still open.
 func (s *testNode) holdOpen() (isOpen func() bool) {
 	f, err := os.Open(s.path)
 	dbtest.Must(s.t, err)
@@ -26,7 +26,8 @@ func (s *testNode) holdOpen() (isOpen func() bool) {
 	}
 }
 
-// The SQL worker's pooled connections do not keep a renamed file read-only.
+// When the node renames a file to make room for a replica, the renamed file stays read-only if a process has it
+// open. The node first closes its own pooled SQL connections, so that they do not have this effect.
 func TestReplaceClosesPooledConnections(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

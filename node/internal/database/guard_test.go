@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Unfence rechecks the lease and leaves the fence in place if the lease has expired. This covers a node
-// that stalls between its promotion and unfencing.
+// Unfence rechecks the lease, and leaves the database read-only if the lease has expired. This covers a node
+// that stalls after its promotion, before it makes the database writable.
 func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -35,7 +35,8 @@ func TestNoFenceIsLiftedWithoutLease(t *testing.T) {
 	}
 }
 
-// A database is registered with the guard process from before it becomes writable until it is fenced again.
+// The guard process makes the databases read-only if the node crashes. A database is registered with the guard
+// from before it becomes writable until it is read-only again.
 func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -67,8 +68,8 @@ func TestGuardIsToldWhatIsOpen(t *testing.T) {
 	}
 }
 
-// SettleCandidate times out while an application has a write transaction open, and the error names the
-// file. It succeeds after the commit.
+// SettleCandidate, which prepares the database for a promotion, times out while an application has a write
+// transaction open. The error names the file. SettleCandidate succeeds after the application commits.
 func TestSettleCandidateWithin(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)

@@ -16,8 +16,9 @@ import (
 
 func always() bool { return true }
 
-// onSmallDisk returns a test node whose database is on its own small file system. fill uses up all the
-// space until free is called. The test is skipped unless it can mount, which needs root.
+// onSmallDisk returns a test node whose database is on its own small file system. The fill function uses up all
+// the space, and the free function releases it. The test is skipped unless it can mount a file system, which
+// needs root.
 func onSmallDisk(t *testing.T) (s *testNode, fill, free func()) {
 	t.Helper()
 	disk := t.TempDir()
@@ -38,8 +39,9 @@ func onSmallDisk(t *testing.T) (s *testNode, fill, free func()) {
 	return s, fill, func() { dbtest.Must(t, os.Remove(ballast)) }
 }
 
-// If one database cannot be fenced because its disk is full, the switchover is undone for all of them:
-// connected applications keep writing and are captured. Once there is space, the next switchover succeeds.
+// If a full disk keeps one database from being made read-only, the switchover is undone for all databases.
+// Connected applications can then write again, and the primary logs their commits. Once there is space, the
+// next switchover succeeds.
 func TestHandoverFails(t *testing.T) {
 	t.Parallel()
 	full, fill, free := onSmallDisk(t)
@@ -52,7 +54,7 @@ func TestHandoverFails(t *testing.T) {
 		term := &Session{Epoch: 1, Valid: always, AfterSwitchover: true, Sole: func() bool { return false }}
 		s.leadAs(term)
 		app := dbtest.NewApplication(t, s.path)
-		// grow the WAL, so that the fence commit needs new space
+		// Grow the WAL, so that the commit that marks the database read-only needs new disk space.
 		app.Run("CREATE TABLE u(a); INSERT INTO u VALUES(zeroblob(200000));")
 		all, apps, terms = append(all, s.d), append(apps, app), append(terms, term)
 	}
@@ -95,8 +97,9 @@ func TestHandoverFails(t *testing.T) {
 	}
 }
 
-// A switchover confirms only commits that it has handed over. Those exclude commits to a file that replaced
-// the database, and commits that start after the fence.
+// After a switchover, HandedSince reports whether the next primary received a commit. It must report false if
+// another file had replaced the database. It must also report false for a commit that started after the
+// database became read-only.
 func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 	t.Parallel()
 	for _, replace := range []bool{false, true} {

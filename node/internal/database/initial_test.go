@@ -33,8 +33,8 @@ func (s *testNode) aside() []string {
 	return files
 }
 
-// A file that --replace renames stays read-only if a process has it open, even if that process holds no
-// SQLite lock. This covers a connection that opens the file just before the rename and writes afterwards.
+// A connection that opens a file just before --replace renames it must not write to the renamed file unnoticed.
+// The renamed file therefore stays read-only if a process has it open, even without a SQLite lock.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// If no reachable node has the file, the primary refuses the database and prevents applications from
-// creating a new one, until a node with a replica returns.
+// If no reachable node has the database's file, the primary shows the status "refused" and prevents
+// applications from creating a new file. The primary recovers when a node with a replica returns.
 func TestPrimaryWithoutACopy(t *testing.T) {
 	t.Parallel()
 	away, s, _, stop := followed(t)
@@ -44,12 +44,14 @@ func TestPrimaryWithoutACopy(t *testing.T) {
 	back.Store(true)
 	s.until("capture", func() bool { return s.status().State == api.StatePrimary })
 	dbtest.SQLite(t, s.path, "INSERT INTO t VALUES(4)")
-	s.reach(6) // Five commits create the table and four rows. One more is the new primary's schema version change.
+	// Five commits create the table and four rows. The new primary adds one commit of its own, which changes
+	// the schema version so that connections reload the schema.
+	s.reach(6)
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// SyncReplica makes applied transactions durable in the replica, which is required before the log drops
-// them.
+// SyncReplica makes applied transactions durable in the replica. They must be durable there before they can be
+// removed from the log.
 func TestSyncCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -72,7 +74,9 @@ func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)
 	stop()
-	dbtest.Must(t, s.d.Fence(t.Context())) // Fence opens the database, in case the follower stopped before doing so
+	// The follower may have stopped before it opened the database file. Call Fence to be sure that the file is
+	// open.
+	dbtest.Must(t, s.d.Fence(t.Context()))
 	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
 	dbtest.Must(t, s.d.Close(t.Context()))
 	if !s.d.LacksReplica() {

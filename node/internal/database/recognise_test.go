@@ -27,7 +27,7 @@ func TestOldCopyIsRecognised(t *testing.T) {
 	defer stop()
 	before, err := os.Stat(s.path)
 	dbtest.Must(t, err)
-	for _, row := range []int{4, 5} { // the replica must also be reused after a second wipe
+	for _, row := range []int{4, 5} { // The replica must also be reused when the data directory is lost a second time.
 		s.wipeDataDir()
 		app.Insert(row)
 		s.follow(primary, 1, timelineOf(), primary.reach(walstream.TXID(row+1)))

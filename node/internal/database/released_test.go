@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// Earlier versions wrote a "doubt" file when a database could differ from its log. Open transfers its
-// meaning to the state record and removes the file. Open fails if the content is unknown.
+// Earlier versions wrote a file named "doubt" when a database could differ from its log. Open stores that
+// information in the database's current state file and removes the "doubt" file. Open fails if it does not
+// recognize the "doubt" file's content.
 func TestDoubtOfEarlierVersions(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{"reigned\n": "open", "repairing\n": "of no use", "something else\n": ""} {

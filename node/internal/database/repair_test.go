@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// promoted simulates a failover after commit 3. old is the deposed primary, with one more logged commit and
-// two uncaptured ones. next is the primary of epoch 2, where row 9 has been committed.
+// promoted simulates a failover after commit 3, and returns the old and the new primary. The old primary has
+// logged one more commit, and has two further commits that are only in its WAL. The new primary runs epoch 2
+// and has committed row 9.
 func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	t.Helper()
 	old = newTestNode(t)
@@ -27,7 +28,7 @@ func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	next.follow(old, 1, timelineOf(), old.reach(3))
 	old.insertEach(app, 3)
 	stopOld()
-	app.Insert(4, 5) // Capture has stopped, so these commits are not logged.
+	app.Insert(4, 5) // The node is no longer primary, so these commits are not logged.
 	start := next.d.TXLog.Last("app")
 	if repair, err := next.settle(timelineOf(start), true); err != nil || repair {
 		t.Fatalf("settle the next primary: %t, %v", repair, err)
@@ -110,7 +111,7 @@ func TestRejoinIsCutOff(t *testing.T) {
 	})
 }
 
-// Seeding works if the replica and the downloaded pages are on different file systems, so that the download
+// A node can create its replica from downloaded pages that are on another file system, although the download
 // cannot be renamed into place.
 func TestSeedOntoAnotherFileSystem(t *testing.T) {
 	t.Parallel()
@@ -140,7 +141,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	old, next, stop := promoted(t)
 	defer stop()
 	s := newTestNode(t)
-	// On the timeline that this node knows, epoch 3 continues from commit 2, so epoch 2 is not part of it.
+	// Build a history in which epoch 3 directly follows commit 2 of epoch 1. The source node is in epoch 2,
+	// which that history skips.
 	line := timelineOf(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
 	if err := s.d.RestoreReplica(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffTimeline) {
@@ -152,8 +154,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	_ = old
 }
 
-// An external change to a replica's page is found at startup if the node was down, and otherwise by a
-// repair, which compares all pages.
+// A replica's page that was changed outside SQLite is repaired. The first change happens while the node is
+// down, and is found at startup. The second is found by an explicit repair, which compares all pages.
 func TestStrayWriteIsRepaired(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -190,8 +192,8 @@ open(p, 'r+b').write(b.replace(b'good', b'evil'))`, s.path)
 	dbtest.WantRows(t, s.path, "1 2 3 4")
 }
 
-// If the fence mark is removed and a commit is made while the node is down, that commit is quarantined and
-// the replica is repaired.
+// While the node is down, the read-only flag in its replica's header is cleared and an application commits.
+// After the restart, the node saves that commit in quarantine and repairs the replica.
 func TestUnmarkedCopyIsKept(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -246,7 +248,8 @@ func TestPageSizeChanges(t *testing.T) {
 	}
 }
 
-// A file marked for repair is rolled forward from the log alone, if the log has every page that differs.
+// RepairFromLog brings an outdated file up to the last logged commit without another node. This works if the
+// log holds every page that must change.
 func TestRollForward(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -17,7 +17,7 @@ func otherDatabase(t *testing.T, mode string) string {
 }
 
 // If the primary's file is replaced or removed during a switchover, no connection can write once Fence has
-// returned. That matters because the next primary starts at that point.
+// returned. That matters because the next primary starts to accept writes at that point.
 func TestFenceCoversTheFileAtThePath(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"wal", "delete", "removed"} {
@@ -48,8 +48,9 @@ func TestFenceCoversTheFileAtThePath(t *testing.T) {
 	}
 }
 
-// If a follower's file is replaced just before shutdown, the new file is read-only after the shutdown and
-// is quarantined after the restart.
+// An operator copies or moves another database over a follower's file just before shutdown. The new file must
+// be read-only after the shutdown. After the restart, the node saves that file in the quarantine directory and
+// restores the replica.
 func TestStopFencesTheFileAtThePath(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ command, mode string }{{"cp", "wal"}, {"cp", "delete"}, {"mv", "wal"}, {"mv", "delete"}} {
@@ -57,7 +58,9 @@ func TestStopFencesTheFileAtThePath(t *testing.T) {
 			t.Parallel()
 			primary, s, app, stop := followed(t)
 			defer stop()
-			dbtest.Must(t, s.d.Fence(t.Context())) // opens the database, in case the follower stopped before doing so
+			// The follower may have stopped before it opened the database file. Call Fence to be sure that the
+			// file is open.
+			dbtest.Must(t, s.d.Fence(t.Context()))
 			dbtest.Run(t, c.command, otherDatabase(t, c.mode), s.path)
 			dbtest.Must(t, s.d.CloseFenced(t.Context()))
 			s.close()
@@ -73,7 +76,8 @@ func TestStopFencesTheFileAtThePath(t *testing.T) {
 	}
 }
 
-// CloseFenced fails if a truncated database, which cannot be fenced, was copied over the replica.
+// CloseFenced fails if a truncated database was copied over the replica, because such a file cannot be made
+// read-only.
 func TestStopFailsIfTheFileCannotBeFenced(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)

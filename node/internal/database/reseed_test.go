@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// If a database was re-created on another node, the node that had the old database quarantines its commits
-// and replicates the new one. This also works if its timeline lacks the new database when it starts to
+// If a database was re-created on another node, the node that had the old database quarantines its commits and
+// replicates the new one. This also works if that node learns of the re-creation only after it has started to
 // follow.
 func TestBegunAnewElsewhere(t *testing.T) {
 	t.Parallel()
@@ -50,8 +50,9 @@ func TestBegunAnewElsewhere(t *testing.T) {
 	}
 }
 
-// Seeding succeeds if a -wal file without a database lies at the replica's path, with or without a
-// placeholder file. A non-empty -wal is renamed, not deleted.
+// A follower can create its replica although a leftover -wal file lies next to the replica's path. This works
+// with and without a placeholder (an empty read-only database) at that path. A non-empty -wal is renamed, not
+// deleted.
 func TestSeedBesideStrayWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

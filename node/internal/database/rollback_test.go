@@ -52,7 +52,7 @@ func TestPutBack(t *testing.T) {
 		tables, u string
 	}{{large, "1 2 3", "2", "300"}, {small, "1 2", "1", ""}, {large, "1 2 3", "2", "300"}} {
 		primary.reach(3)
-		before, err := primary.d.Flush(t.Context()) // wait until every commit is captured
+		before, err := primary.d.Flush(t.Context()) // Wait until every commit is in the log.
 		dbtest.Must(t, err)
 		written, err := primary.rollBack(step.to)
 		dbtest.Must(t, err)

@@ -42,14 +42,16 @@ func afterPowerLoss(t *testing.T) *testNode {
 	return s
 }
 
-// After a power loss, a file that is behind its log is rolled forward. Logged commits that are not on the
-// timeline are quarantined, and so is a file that an application has written to in the meantime.
+// After a power loss, the node reapplies the logged commits that its file lacks. It quarantines logged commits
+// that are not in the cluster's history. It also quarantines the file if an application has written to it since
+// the power loss.
 func TestFileLosesPower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		wrote  string // row that an application inserts before lsnode starts
-		cut    int    // Number of commits at the end of the log that are not in the cluster's history.
-		keep   bool   // call SettleCandidate instead of Settle
+		wrote string // row that an application inserts before lsnode starts
+		cut   int    // Number of commits at the end of the log that are not in the cluster's history.
+		// If keep is set, the node recovers as a candidate for primary, not as a follower.
+		keep   bool
 		repair bool
 		rows   string   // expected rows in the file afterwards
 		kept   []string // expected rows in each quarantine entry
@@ -106,7 +108,8 @@ func TestFileLosesPower(t *testing.T) {
 	}
 }
 
-// A file that the log cannot roll forward is quarantined once, unchanged, and marked for repair.
+// If the log cannot bring a file up to date, the node saves one unchanged copy in quarantine and marks the file
+// for repair.
 func TestLogDoesNotSuffice(t *testing.T) {
 	t.Parallel()
 	s := afterPowerLoss(t)

@@ -16,7 +16,8 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	const schema = "CREATE TABLE u(a);"
 	for _, c := range []struct {
-		// The case's name, and the SQL to run before (first) and after (later) replication starts.
+		// name is the name of the case. The fields first and later hold SQL to run before and after replication
+		// starts.
 		name, first, later string
 		other              string // SQL that creates the replacement; "" means an earlier state of the same database
 		anew               bool   // the replacement is a new file that reuses the inode number
@@ -74,7 +75,8 @@ func TestFileWrittenOverWhileStopped(t *testing.T) {
 	}
 }
 
-// recreateWithSameInode replaces a file with a new, empty one that has the same inode number.
+// recreateWithSameInode replaces a file with a new, empty one that has the same inode number. It skips the test
+// if the file system does not reuse the number.
 func recreateWithSameInode(t *testing.T, path string) {
 	t.Helper()
 	inode := func() uint64 {
@@ -92,7 +94,9 @@ func recreateWithSameInode(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		dbtest.Must(t, os.Rename(path, f.Name())) // keep this inode number in use, so that the next attempt gets another
+		// The new file has the wrong inode number. Keep that number in use, so that the next file created gets
+		// a different one.
+		dbtest.Must(t, os.Rename(path, f.Name()))
 	}
 	t.Skip("this file system gives no inode's number again")
 }

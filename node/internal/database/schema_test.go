@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A connection has cached a table whose creation is lost in a failover, and the new primary creates a
-// different table. The connection must not mistake the new table for the lost one, although both schemas have
-// had the same number of changes.
+// A connection must reload its cached schema after a failover that loses a schema change. Here the failover
+// loses a table that the connection has used, and the new primary creates a different table. Both schemas then
+// have the same number of changes, but the connection must not confuse the two tables.
 func TestConnectionForgetsLostTables(t *testing.T) {
 	t.Parallel()
 	old, successor, app, stop := followed(t)
@@ -35,7 +35,8 @@ func TestConnectionForgetsLostTables(t *testing.T) {
 	}
 }
 
-// When the page size changes, connections to the old replica get an error and must reopen it.
+// When the page size changes, the follower creates a new replica file. Connections to the old file get an error
+// in their next transaction and must reopen the database.
 func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	t.Parallel()
 	primary, follower, app, stop := followed(t)
@@ -56,8 +57,9 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// After a failover, the new primary makes a commit that only changes the schema version. If a second failover
-// loses that commit, it is neither quarantined on its own nor counted among the quarantined commits.
+// After a failover, the new primary makes a commit that only changes the schema version. That commit holds no
+// application data, so losing it in a second failover creates no quarantine entry. If application commits are
+// lost with it, the entry counts only those.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

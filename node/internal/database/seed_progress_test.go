@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// The status shows the progress of a seed only while it runs, and does not carry it over to a later repair.
+// The status shows the progress of a replica's initial download only while the download runs. A later repair
+// does not show that old progress.
 func TestCopyProgress(t *testing.T) {
 	d := &Database{Database: &dbfile.Database{Name: "app", Progress: dbfile.NewProgress(), Shared: &dbfile.Shared{Logger: slog.New(slog.DiscardHandler)}}}
 	progress := func() *api.Progress { return d.Progress.Status("app", "", time.Now()).Progress }

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// deposed returns a node that was primary in epoch 1, and an application that still has its database open.
-// Rows 1 to 3 are captured as commits 2 to 4.
+// deposed returns a node that was primary in epoch 1, and an application that still has its database open. The
+// node has logged rows 1 to 3 as commits 2 to 4.
 func deposed(t *testing.T) (*testNode, *dbtest.Application) {
 	t.Helper()
 	s := newTestNode(t)
@@ -23,7 +23,8 @@ func deposed(t *testing.T) (*testNode, *dbtest.Application) {
 	stop := s.lead(1)
 	s.reach(1)
 	app := dbtest.NewApplication(t, s.path)
-	for row := range 3 { // Wait for each commit, because capture merges commits that arrive together.
+	// Wait for each commit, because the primary may log commits that arrive together as one transaction.
+	for row := range 3 {
 		app.Insert(row + 1)
 		s.reach(walstream.TXID(row + 2))
 	}
@@ -91,7 +92,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	if out := app.Run("INSERT INTO t VALUES(6);"); !strings.Contains(out, "readonly") {
 		t.Errorf("a write after it: %q", out)
 	}
-	// Reconciling the file again, even after a crash, quarantines nothing more.
+	// Comparing the file with the cluster's history again, even after a crash, adds no quarantine entry.
 	s.crash()
 	repair, err = s.settle(timelineOf(s.at(3)), false)
 	if err != nil || !repair {
@@ -100,8 +101,8 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	s.quarantineEntry()
 }
 
-// If the node crashes after it quarantines its file but before it truncates its log, the next Settle
-// truncates the log and adds no quarantine entry.
+// A node crashes after it quarantines its file, but before it removes the lost commits from its log. After the
+// restart, it removes those commits and adds no quarantine entry.
 func TestLogIsCutAfterACrash(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -121,15 +122,15 @@ func TestLogIsCutAfterACrash(t *testing.T) {
 	}
 }
 
-// If the WAL was removed when the last connection closed, uncaptured commits are found by comparing pages,
-// and their count is not exact.
+// Commits that never reached the log are quarantined even if SQLite has since removed the WAL. The node finds
+// them by comparing pages, so the quarantine entry marks its number of commits as inexact.
 func TestUncountedTailIsKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
 	s.close()
 	app.Insert(4, 5)
 	app.Kill()
-	dbtest.WantRows(t, s.path, "1 2 3 4 5") // this shell checkpoints and removes the WAL
+	dbtest.WantRows(t, s.path, "1 2 3 4 5") // WantRows runs sqlite3, which checkpoints and removes the WAL on exit.
 	if _, err := os.Stat(s.path + "-wal"); !errors.Is(err, os.ErrNotExist) {
 		t.Fatalf("the WAL is still there: %v", err)
 	}
@@ -145,7 +146,7 @@ func TestUncountedTailIsKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4 5")
 }
 
-// A primary that stopped after capturing all commits quarantines nothing when it becomes a follower.
+// A primary that stopped after logging all commits quarantines nothing when it becomes a follower.
 func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	t.Parallel()
 	for what, gone := range map[string]bool{"with its WAL": false, "without": true} {
@@ -173,7 +174,8 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	}
 }
 
-// A node that becomes primary again captures the commits that its application made between the two terms.
+// A primary stops and leaves its database writable, and an application commits while the node is down. If the
+// same node becomes primary again, it logs those commits instead of quarantining them.
 func TestCommitsStayForTheNextTerm(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -250,8 +252,8 @@ func TestFileBehindItsLog(t *testing.T) {
 	dbtest.WantRows(t, s.path, "11 12 13 14 15")
 }
 
-// A follower quarantines logged commits that are not on the timeline, even if it never applied them to its
-// file, and even if its state record is lost.
+// A follower quarantines logged commits that are not in the cluster's history, even if it never applied them to
+// its file. It also does so if it has lost the state file that records the last applied commit.
 func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 	t.Parallel()
 	for _, unknown := range []bool{false, true} {
@@ -278,7 +280,8 @@ func TestTailThatWasNotAppliedIsKept(t *testing.T) {
 	}
 }
 
-// A follower that has lost its checksum table rebuilds it and continues, without quarantining anything.
+// A follower that has lost its table of page checksums rebuilds the table and continues, without quarantining
+// anything.
 func TestTableIsLost(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -297,8 +300,8 @@ func TestTableIsLost(t *testing.T) {
 	}
 }
 
-// A primary that has lost its checksum table rebuilds it, and still ships the commit that was made while it
-// was stopped.
+// A primary that has lost its table of page checksums rebuilds the table. It also replicates the commit that an
+// application made while the node was stopped.
 func TestPrimaryLosesItsTable(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -401,8 +404,9 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A node without a log refuses to start a new database from a fenced replica's file. Otherwise a follower
-// whose data directory was wiped could become a second primary.
+// A node without a log refuses to replicate an existing read-only replica as a new database. Otherwise a
+// follower that lost its data directory could start a second cluster, and two primaries would accept writes to
+// the same data.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)
@@ -428,8 +432,8 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	s.wantRecord("nothing")
 }
 
-// Even if the state record is lost, an application's uncaptured commits are quarantined before a repair
-// overwrites them.
+// Commits that never reached the log are quarantined before a repair overwrites them. This holds even if the
+// node has lost the state file that records whether applications could write to the database.
 func TestForgottenWritesAreKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -443,7 +447,7 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.Must(t, os.Remove(s.d.AppliedPath()))
 	s.open()
 	line := timelineOf(s.at(4))
-	other := newTestNode(t) // another node takes over at the end of the log
+	other := newTestNode(t) // This node becomes the next primary and continues from the last logged commit.
 	dbtest.Run(t, "cp", "-a", filepath.Join(s.dir, "log"), other.dir)
 	other.restart()
 	dbtest.Must(t, os.Rename(asLogged, other.path))
@@ -459,8 +463,9 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// Uncaptured commits whose WAL is gone are shipped as one transaction. If that transaction is later
-// quarantined, the entry's commit count is marked as inexact.
+// If commits were made while lsnode was stopped and their WAL is gone, the primary logs them as one
+// transaction. Their number is then unknown. If a failover loses that transaction, its quarantine entry marks
+// the number of commits as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {
@@ -470,7 +475,7 @@ func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 			app.Insert(4)
 			app.Insert(5)
 			app.Kill()
-			dbtest.WantRows(t, s.path, "1 2 3 4 5") // this shell removes the WAL
+			dbtest.WantRows(t, s.path, "1 2 3 4 5") // WantRows runs sqlite3, which removes the WAL on exit.
 			s.open()
 		}
 		stop := s.lead(1)

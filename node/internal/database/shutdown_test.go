@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// cleanlyStopped returns a node that was primary and shut down cleanly, as the last node of its cluster.
-// Its database has rows 1 to 3 and a few hundred pages. early is a copy of the file from before row 3.
+// cleanlyStopped returns a node that was primary and shut down cleanly, as the last node of its cluster. Its
+// database has rows 1 to 3 and a few hundred pages. The result named early is the path of a copy of the file
+// from before row 3.
 func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early string) {
 	t.Helper()
 	s = newTestNode(t)
@@ -41,8 +42,9 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 	return s, last, early
 }
 
-// After a clean shutdown, the file has no commits beyond the log. So if another file is copied over it, that
-// content is never mistaken for new commits, whatever the change counters in its header say.
+// A file that is copied over the database after a clean shutdown is not mistaken for new commits, whatever the
+// change counters in its header say. The shutdown logged every commit and made the database read-only, so no
+// application can have added any.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for name, put := range map[string]func(t *testing.T, s *testNode, early string){
@@ -79,7 +81,9 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			if want != "1 2" { // Rows "1 2" are just an earlier state of the logged database, which needs no quarantine.
+			// A copied file with rows "1 2" is an unmodified older copy of the database. It holds no data that
+			// the log lacks, so it needs no quarantine.
+			if want != "1 2" {
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
 				}
@@ -88,8 +92,8 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// If an operator makes a stopped node's file writable with "lsnode release", later writes to it, even a
-// VACUUM, are captured when the node becomes primary again.
+// An operator makes a stopped node's file writable with "lsnode release", and an application then writes to it.
+// When the node becomes primary again, it logs those writes, even if they include a VACUUM.
 func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {
@@ -133,8 +137,8 @@ func TestReadAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// An older copy written over a stopped follower's file is detected when the database is settled, even if
-// only one page in hundreds differs.
+// If an older copy is written over a stopped follower's file, the node detects that at startup and brings the
+// file up to date. This works even if only one page in hundreds differs.
 func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -143,7 +147,7 @@ func TestFollowersFileWrittenOverWhileStopped(t *testing.T) {
 	s.follow(primary, 1, timelineOf(), primary.reach(6))
 	s.close()
 	early := filepath.Join(t.TempDir(), "early.db")
-	dbtest.WantRows(t, s.path, "1 2 3") // this shell checkpoints the WAL into the file
+	dbtest.WantRows(t, s.path, "1 2 3") // WantRows runs sqlite3, which checkpoints the WAL into the file on exit.
 	dbtest.Run(t, "cp", s.path, early)
 	s.open()
 	app.Insert(4)

@@ -26,8 +26,8 @@ func soleWithWAL(t *testing.T) (s *testNode, app *dbtest.Application, stop func(
 	return s, app, stop
 }
 
-// If a sole voter's WAL is removed or emptied, the node restores those commits from its log without logging
-// a new transaction.
+// If a sole voter's WAL is removed or emptied, the node restores the WAL's commits from its log. It does not
+// log a new transaction to do so.
 func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{
@@ -40,7 +40,9 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 			s.spoil(script)
 			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
 			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
-			app.Quit() // Closing the old connection must not checkpoint the lost WAL into the file.
+			// The application still has the removed or emptied WAL open. When it exits, it must not checkpoint
+			// that WAL into the restored database.
+			app.Quit()
 			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
 				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())
 			}
@@ -76,7 +78,8 @@ func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	}
 }
 
-// A sole voter does not ship a malformed file, and continues once an intact one is in its place.
+// A sole voter does not replicate a malformed file that replaces its database. It continues once an intact file
+// is at the path.
 func TestSoleVoterRefusesMalformedFile(t *testing.T) {
 	t.Parallel()
 	s, _, _ := soleWithWAL(t)

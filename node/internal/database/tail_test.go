@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Commits made between lease expiry and fencing are logged, so that the next candidate learns of them,
-// unless this node has already promised a higher epoch.
+// When a primary steps down, it logs the commits that applications made after its lease expired. The next
+// candidate can then learn of them. The node does not log them if it has already promised a higher epoch to a
+// candidate.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

@@ -84,7 +84,8 @@ func hotBackup(t *testing.T, path, last string) string {
 	return backup + "-hot"
 }
 
-// afterDelay runs step after a delay that gives the node time to notice the preceding change.
+// afterDelay runs the step callback in the background, after a delay that gives the node time to notice the
+// preceding change.
 func afterDelay(t *testing.T, step func() error) {
 	done := make(chan error, 1)
 	time.AfterFunc(300*time.Millisecond, func() { done <- step() })
@@ -115,8 +116,8 @@ func (s *testNode) wantQuarantined(want string) {
 	}
 }
 
-// After each manipulation in tamperings, a follower restores its replica and quarantines the data that the
-// cluster lacks.
+// A running follower recovers when its replica's files are removed, replaced or overwritten. The replica gets
+// the primary's content again, and data that the cluster lacks is saved in quarantine.
 func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range tamperings {
@@ -232,7 +233,7 @@ func TestOlderPageBelowTheWAL(t *testing.T) {
 	}
 }
 
-// A malformed file at the replica's path is renamed, and the replica is seeded again.
+// A follower renames a malformed file at the replica's path and downloads a new replica.
 func TestMalformedFileGivesWay(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)
@@ -252,8 +253,8 @@ func TestMalformedFileGivesWay(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A node that is about to become primary detects each manipulation in tamperings, and does not mistake the
-// new file for the database.
+// A node that is about to become primary notices if its replica's files were removed, replaced or overwritten.
+// It does not mistake another file at the path for the database.
 func TestCandidateLooksAtItsPlace(t *testing.T) {
 	t.Parallel()
 	for _, how := range tamperings {
@@ -261,7 +262,8 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			t.Parallel()
 			_, s, _, stop := followed(t)
 			stop()
-			// Fence opens the database, in case the follower stopped before doing so.
+			// The follower may have stopped before it opened the database file. Call Fence to be sure that the
+			// file is open.
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			how.do(t, s)
 			repair, err := s.settle(timelineOf(), true)
@@ -283,8 +285,8 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 	}
 }
 
-// If a replica that was modified outside SQLite becomes primary before that is noticed, it ships nothing.
-// Its term ends and it is repaired.
+// A replica is modified outside SQLite, and its node becomes primary before it notices the change. The node
+// must not replicate the modified data. It steps down, and its file is repaired.
 func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -324,8 +326,9 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 }
 
-// If an existing file has tables but no rows, apart from migration records, the follower replaces it with
-// the replica. A file with other rows is refused and left alone.
+// A follower replaces an application's file at the replica's path if the file's tables are empty. Rows in a
+// schema migration table, such as django_migrations, do not count. If the file has other rows, the follower
+// refuses it and leaves it alone.
 func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	for _, made := range []struct {
@@ -363,8 +366,8 @@ func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	}
 }
 
-// An application that still has a renamed file open gets an error, instead of making writes that are never
-// replicated.
+// With --replace, a follower renames an application's file to make room for the replica. An application that
+// still has that file open gets an error, instead of making writes that are never replicated.
 func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -407,15 +410,17 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	// The second node was promoted without a start position for this database.
+	// Add epoch 2 to the cluster's history without a position at which this database starts. The second node
+	// lacked the database when it was promoted.
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
 	first.wantQuarantined("")
 }
 
-// If a replica becomes unreadable while it is open, it is renamed and seeded again. In practice this
-// happens when a database that is in use with another WAL is moved over the replica.
+// If a replica becomes unreadable while it is open, the follower renames it and downloads a new one. In
+// practice this happens when an operator moves a database that is in use over the replica, without that
+// database's WAL.
 func TestCopyBecomesUnreadable(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -433,9 +438,9 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	}
 }
 
-// A placeholder (an empty read-only database at the replica's path) prevents applications from creating
-// their own database. A connection that opened it gets an error once the replica arrives. OpenIfExists
-// removes the placeholder.
+// A placeholder is an empty read-only database at the replica's path. It prevents applications from creating
+// their own database there. Once the replica replaces it, connections to the placeholder get an error, so they
+// cannot keep reading an empty database. OpenIfExists removes a placeholder.
 func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)

@@ -32,7 +32,8 @@ func lapse(t *testing.T) (s *testNode, before walstream.TXID, renew func()) {
 	return s, before, func() { lapsed.Store(false) }
 }
 
-// If the lease is renewed just after it expired, commits made during and after the lapse are all captured.
+// If the lease is renewed just after it expired, the primary logs the commits made while it was expired, and
+// those made afterwards.
 func TestLapseEndsNoCapture(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)
@@ -41,7 +42,8 @@ func TestLapseEndsNoCapture(t *testing.T) {
 	s.reach(before + 2)
 }
 
-// A switchover just after a lease lapse includes the commits made during the lapse.
+// An application can commit just after the lease expires, before the database is made read-only. If the lease
+// is then renewed and a switchover follows immediately, the switchover includes that commit.
 func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)
@@ -54,7 +56,8 @@ func TestHandoverAfterLapse(t *testing.T) {
 	}
 }
 
-// A switchover waits for capture to resume on a writable database.
+// A database can be writable while the code that logs its commits (capture) is starting or restarting. A
+// switchover must wait for capture and then block the writers, instead of skipping the database.
 func TestHandoverWaitsForCapture(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -74,8 +77,8 @@ func TestHandoverWaitsForCapture(t *testing.T) {
 	dbtest.Must(t, h.Undo(always))
 }
 
-// If a node dies between adopting a database and registering it, it registers the database after the
-// restart. Otherwise no other node would ever replicate it.
+// If a node dies after it creates a new database's log but before it adds the database to the cluster state, it
+// adds the database after the restart. Otherwise no other node would replicate the database.
 func TestAdoptedIsRegisteredLater(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -103,14 +103,14 @@ func (s *testNode) crash() {
 	s.open()
 }
 
-// lead runs the node as sole voter and primary in the given epoch until stop is called. Calling stop leaves
-// the database unfenced, as SIGKILL would.
+// lead runs the node as sole voter and primary in the given epoch until stop is called. Calling stop leaves the
+// database writable, as SIGKILL would.
 func (s *testNode) lead(epoch walstream.Epoch) (stop func()) {
 	s.t.Helper()
 	return s.leadWhile(epoch, func() bool { return true })
 }
 
-// leadWhile is like lead, with a lease that is held while valid returns true.
+// leadWhile is like lead, but the node holds its lease only while the valid callback returns true.
 func (s *testNode) leadWhile(epoch walstream.Epoch, valid func() bool) (stop func()) {
 	s.t.Helper()
 	return s.leadAs(&Session{Epoch: epoch, Valid: valid, AfterSwitchover: true})
@@ -132,8 +132,9 @@ func (s *testNode) leadAs(term *Session) (stop func()) {
 	return stop
 }
 
-// begin starts running the node as primary, and returns without waiting for capture to start. cancel ends
-// the term. ended waits until the term has ended, for any reason, and returns its error.
+// begin runs the node as primary in the background, and returns without waiting until the database is writable.
+// The cancel function ends the term. The ended function waits until the term has ended, for any reason, and
+// returns its error.
 func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})
@@ -188,7 +189,8 @@ func (s *testNode) reach(n walstream.TXID) walstream.Position {
 	}
 }
 
-// dial returns a dialer that connects to the node's pull server.
+// dial returns a dialer that connects to a server for the node's log and snapshots. Followers fetch their data
+// from that server.
 func (s *testNode) dial() pull.Dialer {
 	return func(ctx context.Context) (net.Conn, error) {
 		server, err := pull.NewServer(pull.ServerConfig{
@@ -226,7 +228,7 @@ func (s *testNode) follow(primary *testNode, epoch walstream.Epoch, line state.L
 	})
 }
 
-// following replicates from primary while do runs.
+// following replicates from the given primary until the do callback returns.
 func (s *testNode) following(primary *testNode, epoch walstream.Epoch, line state.Line, do func(*Follower)) {
 	s.t.Helper()
 	f := NewFollower(s.d, &Upstream{
@@ -278,9 +280,11 @@ func (s *testNode) quarantineEntry() (quarantine.Entry, string) {
 	return entries[0], copies[0]
 }
 
-// wantRecord fails the test unless the state record describes the file as want: "open" (applications may
-// have written), "a copy" (clean replica), "of no use" (awaiting repair) or "nothing" (no record for this
-// file).
+// wantRecord checks how the node's state file describes the database file. The want argument is one of:
+//   - "open": applications may have written to the file
+//   - "a copy": the file is a clean replica
+//   - "of no use": the file awaits repair
+//   - "nothing": there is no record for this file
 func (s *testNode) wantRecord(want string) {
 	s.t.Helper()
 	r, err := apply.Recorded(s.d.AppliedPath(), s.path)
@@ -301,7 +305,9 @@ func (s *testNode) wantRecord(want string) {
 	}
 }
 
-// settle calls Settle, or SettleCandidate if candidate is true. It assumes that other nodes have replicas.
+// settle makes the file read-only, reconciles it with the log and the given cluster history, and reports
+// whether it needs a repair. If candidate is true, the node acts as if it were about to become primary, and
+// assumes that other nodes have replicas.
 func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {
@@ -310,8 +316,8 @@ func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err err
 	return s.d.Settle(s.t.Context(), line)
 }
 
-// timelineOf returns a timeline that starts with epoch 1. Each position adds an epoch that continues from
-// there.
+// timelineOf returns a cluster history that starts with epoch 1. Each argument adds the next epoch, which
+// starts at that position.
 func timelineOf(starts ...walstream.Position) state.Line {
 	line := state.Line{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
 	for i, start := range starts {

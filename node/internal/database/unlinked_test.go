@@ -9,14 +9,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// If a former primary's file is unlinked and its last commits have not reached a quorum, the file is
-// quarantined. The log cannot preserve those commits, because it is not a complete database and is reset
-// when the next replica is seeded.
+// A former primary quarantines its unlinked database file if the last commits have not reached a quorum. The
+// log alone cannot preserve those commits: it is not a complete database, and it is reset when the node
+// downloads a new replica.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		replace bool
-		// Last commit that is durable on a quorum. Commit 2 includes only row 1, and commit 4 includes all rows.
+		// synced is the last commit that is durable on a quorum. The node has logged rows 1 to 3 as commits 2
+		// to 4, so 4 means that a quorum has every row.
 		synced walstream.TXID
 	}{"removed": {false, 2}, "made anew": {true, 2}, "with nothing that is here alone": {false, 4}} {
 		t.Run(name, func(t *testing.T) {
@@ -33,7 +34,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.quarantineEntry()
-			// It is not yet known whether the cluster has the last two commits, so the count is a lower bound.
+			// The node does not know yet whether another node received commits 3 and 4. The quarantine entry
+			// therefore reports one commit and marks that number as inexact.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
@@ -43,7 +45,7 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 }
 
 // If the database file was removed while lsnode was stopped, its unreplicated commits cannot be quarantined.
-// The node logs their loss instead, unless it quarantined them earlier.
+// The node reports their loss in an error message, unless it quarantined them earlier.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

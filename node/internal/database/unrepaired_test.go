@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// If an application writes to a replica that awaits repair, because the file was released or re-created,
-// its commits are quarantined before the repair.
+// If an application writes to a replica that awaits repair, its commits are quarantined before the repair. Such
+// writes are possible after "lsnode release" makes the file writable, or after the application re-creates the
+// file.
 func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 	t.Parallel()
 	for how, open := range map[string]func(*testNode){

@@ -65,9 +65,9 @@ func (s *testNode) quarantined(row string) bool {
 	return false
 }
 
-// A deposed primary fences its database even if the files are damaged, and quarantines its uncaptured
-// commit where that is still readable. It then follows the next primary without a restart, while the
-// application keeps its old connection.
+// A deposed primary blocks writes to its database even if the files are damaged. It quarantines the commit that
+// it has not logged, if that commit is still readable. It then follows the next primary without a restart,
+// while the application keeps its old connection.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
 	for _, c := range unusableFiles {
@@ -95,8 +95,8 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// If the WAL is removed while an application still uses its wal-index, a restarted node still locks that
-// application out.
+// A restarted node can block an application's writes even if the WAL was removed. The application's connection
+// predates the restart and keeps using the old wal-index.
 func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -158,7 +158,8 @@ func TestFollowerWithUnusableFiles(t *testing.T) {
 	}
 }
 
-// Another database that is copied over a follower's file right before a stop is quarantined at the next start.
+// If another database is copied over a follower's file just before the node stops, the node quarantines that
+// database at its next start.
 func TestCopiedOverFollowerThenStopped(t *testing.T) {
 	t.Parallel()
 	for name, checkpointed := range map[string]bool{"WAL in use": false, "WAL checkpointed": true} {
@@ -177,7 +178,7 @@ func TestCopiedOverFollowerThenStopped(t *testing.T) {
 			dbtest.SQLite(t, other, "CREATE TABLE u(a); INSERT INTO t VALUES(77)")
 			dbtest.Run(t, "cp", other, s.path)
 			s.close()
-			// As the last connection, this shell checkpoints any WAL that is present.
+			// TrySQLite runs sqlite3. As the last connection, it checkpoints any WAL that is present.
 			dbtest.TrySQLite(s.path, "SELECT * FROM t")
 			s.open()
 			app.Insert(5)

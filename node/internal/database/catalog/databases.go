@@ -24,14 +24,15 @@ import (
 // transactions, for example when this node stops being primary.
 const FenceWait = 10 * time.Second
 
-// Set holds all databases of a node. It is safe for concurrent use.
+// Set holds the databases of a node, and creates the object for each one on first use. It is safe for
+// concurrent use.
 type Set struct {
 	Config   *config.Config
 	Cluster  *cluster.Cluster
 	Registry *Registry
 	Shared   *dbfile.Shared
 	Metrics  *metrics.Metrics
-	Moved    func(*database.Database) // called when a database's visible position changes; must not block
+	Moved    func(*database.Database) // called when the position that a database's readers see changes; must not block
 
 	mu        sync.Mutex
 	databases map[string]*database.Database // guarded by mu
@@ -40,15 +41,16 @@ type Set struct {
 	sorted []*database.Database
 }
 
-// NewDatabases returns an empty Set. moved is called whenever a database's visible position changes, and
-// must not block.
+// NewDatabases returns an empty Set. The moved callback runs whenever the position that a database's readers
+// see changes. It must not block.
 func NewDatabases(config *config.Config, cluster *cluster.Cluster, known *Registry, shared *dbfile.Shared,
 	metrics *metrics.Metrics, moved func(*database.Database)) *Set {
 	return &Set{Config: config, Cluster: cluster, Registry: known, Shared: shared, Metrics: metrics, Moved: moved}
 }
 
 // Names returns the sorted names of the cluster's databases ([Set.ClusterDatabases]) and of those that the
-// operator specified on this node ([Registry.Local]). It omits unregistered databases.
+// operator specified on this node ([Registry.Local]). It omits databases that were removed from replication
+// with "lsnode unregister".
 func (s *Set) Names() []string {
 	all := s.ClusterDatabases()
 	for name := range s.Registry.Local() {
@@ -59,9 +61,9 @@ func (s *Set) Names() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// unregistered reports whether the cluster state or the local registry marks a database as unregistered.
-// The local mark counts even if the cluster state disagrees, because that state may be stale. [Set.Reclaim]
-// clears the local mark.
+// unregistered reports whether a database was removed from replication, according to the cluster state or this
+// node's own registry. The registry's record counts even if the cluster state disagrees, because that state may
+// be stale. [Set.Reclaim] clears the registry's record.
 func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
@@ -137,9 +139,10 @@ func (s *Set) All() []*database.Database {
 	return s.sorted
 }
 
-// Fence makes every database in [Set.ClusterDatabases] read-only, if it has a path on this node. It works
-// concurrently, so that a busy database does not delay the others. A file that is unusable or is not this
-// cluster's replica gets the status "refused" and causes no error.
+// Fence calls Fence on each database in [Set.ClusterDatabases] that has a path on this node, to make it
+// read-only. The calls run concurrently, so that a busy database does not delay the others. If a call rejects a
+// file as unusable or as not this cluster's replica, the database gets the status "refused". That is not
+// returned as an error.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup
@@ -151,7 +154,7 @@ func (s *Set) Fence(ctx context.Context) error {
 			continue
 		}
 		d, err := s.Get(name)
-		if err != nil { // still fence the others
+		if err != nil { // Record the error and continue with the other databases.
 			mu.Lock()
 			errs = append(errs, err)
 			mu.Unlock()
@@ -175,15 +178,15 @@ func (s *Set) Fence(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Drop fences and closes a database that is no longer replicated, and removes it from the set. A database
-// without a log is not fenced. Failures are only logged. No follower or primary may still be using the
-// database.
+// Drop closes a database that is no longer replicated, records it as unregistered on this node, and removes it
+// from the set. If the database has a log, Drop first makes it read-only. Failures are only logged. No follower
+// or primary may still be using the database.
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
 	// A database without a log was never replicated, so its file is left as it is.
 	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
-		// Fence before closing, because later writes would not be replicated.
+		// Make the database read-only before closing it, because later writes would not be replicated.
 		err := d.Fence(ctx)
 		if err == nil || errors.Is(err, dbfile.ErrForeign) || ctx.Err() != nil {
 			if err != nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// FileName returns the name of a database's file on this node.
+// FileName returns the file name for replicas of a database: the database's name plus the extension of its path
+// on this node. [config.FileName] says when ".db" is used instead.
 func (s *Set) FileName(name string) string {
 	path, _ := s.Registry.Lookup(name)
 	return config.FileName(name, path)
@@ -21,10 +22,10 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles publishes the file names of databases to the cluster state, because earlier versions did not
-// store them there. It publishes only the names of files in the watched directory whose extension is not
-// ".db". It also warns about local replicas whose file name differs from the cluster's. It runs until ctx is
-// done.
+// NameFiles adds missing file names of databases to the cluster state, because earlier versions did not store
+// them there. It does so only for files that were found in the watched directory and do not end in ".db". It
+// also warns about local replicas whose file name differs from the one in the cluster state. It runs until ctx
+// is done.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the node that was primary at the last attempt to publish its file name.
 	tried, warned := map[string]string{}, map[string]bool{}
@@ -45,8 +46,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Try only once per primary: a leader that runs an older version discards the file name, so retrying would
-			// not help.
+			// Publish each file name at most once per primary. A Raft leader that runs an older version
+			// discards the name, so retrying with the same leader would not help.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

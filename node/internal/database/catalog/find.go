@@ -20,8 +20,8 @@ type foundFile struct {
 	link    bool
 }
 
-// findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. folders
-// lists the directories scanned. refused maps each rejected file or directory to the reason.
+// findDatabases lists the possible databases in dir and, if nested is true, in its subdirectories. It also
+// returns the directories that it scanned, and a map from each rejected file or directory to the reason.
 func findDatabases(dir string,
 	nested bool) (files []foundFile, folders []string, refused map[string]string, err error) {
 	refused = map[string]string{}

@@ -12,8 +12,9 @@ import (
 // quarantinePollInterval is how often to check the quarantine directory for changes.
 const quarantinePollInterval = time.Second
 
-// CountQuarantined removes incomplete quarantine entries left by a crash. It then adds each database with
-// quarantined commits to the set, unless it is unregistered, and sets the count in its status.
+// CountQuarantined initializes the number of quarantined commits in each database's status. It first removes
+// incomplete quarantine entries left by a crash. A database with quarantined commits is added to the [Set] if
+// necessary. Databases that were removed from replication are skipped.
 func (s *Set) CountQuarantined() error {
 	if err := s.Shared.Quarantine.Sweep(); err != nil {
 		return fmt.Errorf("remove incomplete quarantine entries: %w", err)

@@ -24,31 +24,33 @@ const registryVersion = 1
 // Registry maps this node's databases to their paths. It persists the paths that it chose for replicas, so
 // that a restart with different flags still finds them. It is safe for concurrent use.
 type Registry struct {
-	// File returns the cluster's file name for a database, or "" if none is recorded. Set it before use.
+	// File returns the file name that the cluster state records for a database, or "" if there is none. Set it
+	// before use.
 	File func(name string) string
 
 	file        string                         // DATA-DIR/databases.json
 	replicaPath func(name, file string) string // returns the default path for a replica
-	watched     string                         // the watched directory, or empty
+	watched     string                         // the directory that is scanned for databases, or empty
 	nested      bool                           // Subdirectories of the watched directory are watched too.
 	log         *slog.Logger
 
 	mu    sync.Mutex
-	flags map[string]string // Paths by database name, from --db. Guarded by mu.
-	// Maps a database name to the path that this node chose or found for it earlier. Persisted. Guarded by mu.
+	flags map[string]string // Paths by database name, from the configuration (such as --db). Guarded by mu.
+	// Maps a database name to a path that this node used for it earlier: one that it chose, found in a scan, or
+	// kept after [Registry.Forget]. Persisted. Guarded by mu.
 	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
-	gone  map[string]bool // Names of databases that an earlier scan found but the last scan did not. Guarded by mu.
+	gone  map[string]bool // Names of discovered databases whose previous file the last scan did not find. Guarded by mu.
 	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
 	// by mu.
 	refused map[string]string
 	folders []string // guarded by mu; directories visited by the last scan
-	// Notified when a database is added or forgotten, or a file disappears from or returns to the watched
-	// directory.
+	// Notified when a database is configured, registered, discovered or forgotten. Also notified when a
+	// discovered file disappears from or returns to the watched directory.
 	changed notify.Notifier
 }
 
@@ -93,8 +95,8 @@ func Open(cfg config.Config) (*Registry, error) {
 	return r, nil
 }
 
-// Local returns the names and paths of the databases that the operator specified on this node: by flag, by
-// registering them, or through the watched directory.
+// Local returns the names and paths of the databases that the operator specified on this node. They come from
+// the configuration, from [Registry.Register], and from the watched directory.
 func (r *Registry) Local() map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -105,10 +107,10 @@ func (r *Registry) Local() map[string]string {
 	return all
 }
 
-// Declare applies a reloaded list of configured databases. It returns the names of the new databases
-// (added), of those configured with a different file (moved), and of those no longer configured (gone).
-// Only the additions take effect. A new database whose file already belongs to another database is skipped
-// and reported in err.
+// Declare applies a reloaded list of configured databases. It returns the names of the new databases (added),
+// of those configured with a different file (moved), and of those no longer configured (gone). Moves and
+// removals are reported but not applied. If a new database's file already belongs to another database, Declare
+// skips the new database and reports it in err.
 func (r *Registry) Declare(databases []config.Database) (added, moved, gone []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,7 +131,9 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 		case path != d.Path && config.FileIdentity(path) != config.FileIdentity(d.Path):
 			moved = append(moved, d.Name)
 		default:
-			r.flags[d.Name] = d.Path // The database is already known with this file, possibly by another path.
+			// The database already uses this file. Store the configured path, which may be another name for the
+			// file, such as a symbolic link.
+			r.flags[d.Name] = d.Path
 		}
 	}
 	for name := range r.flags {
@@ -206,10 +210,12 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 	return path, nil
 }
 
-// Misnamed reports whether a replica's file name differs from the cluster's file name for that database.
-// This happens because earlier versions named every replica NAME.db. It is false for a path that was
-// configured or registered, or is outside the default directory. Misnamed also returns the current path and
-// the correct one.
+// Misnamed reports whether a replica's file name differs from the one that the cluster state records for the
+// database. This happens because earlier versions named every replica NAME.db. Misnamed also returns the
+// current path and the correct one.
+//
+// Only replicas in their default directory can be misnamed. A path that the operator configured or registered
+// always counts as correct.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -238,11 +244,11 @@ func (r *Registry) storeLocked() error {
 	}, 0o600)
 }
 
-// Detach durably records that a database was unregistered and closed here. From then on, lsnode leaves its
-// file alone.
+// Detach durably records that a database was unregistered and closed on this node. lsnode then leaves its file
+// alone until [Registry.Reattach] is called.
 func (r *Registry) Detach(name string) error { return r.setDetached(name, true) }
 
-// Reattach durably records that a detached database is registered again.
+// Reattach durably records that an unregistered database is registered again. It undoes [Registry.Detach].
 func (r *Registry) Reattach(name string) error { return r.setDetached(name, false) }
 
 func (r *Registry) setDetached(name string, left bool) error {
@@ -258,14 +264,16 @@ func (r *Registry) setDetached(name string, left bool) error {
 	})
 }
 
-// Detached reports whether [Registry.Detach] is in effect for a database.
+// Detached reports whether this node has recorded that the database was unregistered (removed from replication)
+// and closed.
 func (r *Registry) Detached(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.detached[name]
 }
 
-// Register durably adds a database. It rejects a name or path that belongs to another database.
+// Register durably adds a database. It rejects an invalid name, a path that belongs to another database, and a
+// name that the operator has already given to another path.
 func (r *Registry) Register(name, path string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -278,7 +286,8 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			// Registering may override the path that this node chose earlier for the same database.
+			// Allow a database to be registered at a path other than the one that this node remembers for it.
+			// The remembered paths are the first map in the list.
 			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
@@ -312,8 +321,9 @@ func (r *Registry) Forget(name string) error {
 	return nil
 }
 
-// Changed returns a channel that is closed when the operator next adds a database, or [Registry.Forget]
-// removes one. It is also closed when a scan finds that a database file has appeared or disappeared.
+// Changed returns a channel that is closed when the operator next adds a database, or [Registry.Forget] removes
+// one. It is also closed when a scan of the watched directory accepts a new file, or finds that an accepted
+// file has disappeared or returned.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }
@@ -334,8 +344,9 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Sort the files at remembered paths first. If two files map to the same database name, the file that had
-	// the name before then keeps it.
+	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one gets the
+	// name. Sort a file first if the registry has already stored its path for that name, so that the file keeps
+	// the name.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
@@ -363,14 +374,15 @@ func (r *Registry) Scan() error {
 	return nil
 }
 
-// ScannedDirs returns the directories visited by the last scan.
+// ScannedDirs returns the directories visited by the last scan that could read the watched directory.
 func (r *Registry) ScannedDirs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.folders
 }
 
-// rankLocked returns a sort key: 0 for a file at its database's remembered path, and 1 otherwise.
+// rankLocked returns a sort key: 0 if the registry has stored the file's path for its database name, and 1
+// otherwise.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0
@@ -388,7 +400,7 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 	case f.link: // Links are not followed: a user who can write to this directory may not be allowed to read the target.
 		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed; specify the file with --db %s=PATH",
 			f.path, f.name)
-	// the database was unregistered and its file is gone, so the name is free
+	// The file that had this name is gone and its database was unregistered, so the new file can take the name.
 	case taken && have != f.path && r.detached[f.name] && !exists(have):
 		r.found[f.name] = f.path
 		return true
@@ -421,8 +433,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// Vacant reports whether the last scan of the watched directory found no file for the named database. It
-// returns false before the first scan.
+// Vacant reports whether the last scan of the watched directory found no file for the named database. A file
+// that the scan rejected does not count. Vacant returns false before the first scan.
 func (r *Registry) Vacant(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

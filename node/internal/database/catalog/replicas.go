@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// Missing returns the databases that have no file yet, or only an empty one or a placeholder.
+// Missing returns the databases that have no file yet. An empty file counts as missing, and so does a
+// placeholder (an empty read-only database that reserves a replica's path).
 func (s *Set) Missing() (names []string) {
 	for _, name := range s.Names() {
 		if d, err := s.Get(name); err == nil && d.Missing() {
@@ -27,8 +28,8 @@ func (s *Set) WithoutReplica() (names []string) {
 	return names
 }
 
-// UnregisteredWritable returns the unregistered databases whose local file is unfenced, so that an
-// application may have written to it.
+// UnregisteredWritable returns the databases that were removed from replication and whose local file is
+// writable. An application may have written to those files.
 func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if path, ok := s.Registry.Lookup(name); ok {
@@ -40,7 +41,8 @@ func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 	return names
 }
 
-// SyncReplicas makes the logged transactions durable in the databases' own files. Failures are only logged.
+// SyncReplicas makes the logged transactions durable in the files of the open databases. Failures are only
+// logged.
 func (s *Set) SyncReplicas(ctx context.Context) {
 	for _, d := range s.All() {
 		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
@@ -49,8 +51,9 @@ func (s *Set) SyncReplicas(ctx context.Context) {
 	}
 }
 
-// CreatePlaceholders puts an empty read-only database at the path of each missing replica, so that
-// applications cannot create their own database there. Failures are only logged.
+// CreatePlaceholders puts an empty read-only database at the path of each missing replica, so that applications
+// cannot create their own database there. It skips a path that already has a file, a -wal or a -journal.
+// Failures are only logged.
 func (s *Set) CreatePlaceholders() {
 	for _, name := range s.Missing() {
 		d, err := s.Get(name)
@@ -65,8 +68,8 @@ func (s *Set) CreatePlaceholders() {
 	}
 }
 
-// RemovePlaceholders removes the empty read-only databases that [Set.CreatePlaceholders] created. It is for
-// a node that is not a cluster member.
+// RemovePlaceholders removes the empty read-only databases that [Set.CreatePlaceholders] created. It is called
+// when the node fails to start or to join a cluster.
 func (s *Set) RemovePlaceholders() {
 	for _, d := range s.All() {
 		if err := apply.RemovePlaceholder(d.Path); err != nil {
@@ -76,8 +79,8 @@ func (s *Set) RemovePlaceholders() {
 	}
 }
 
-// Unadopted returns the databases that the operator specified on this node whose file has rows but is not
-// replicated yet. It omits unregistered databases.
+// Unadopted returns the databases whose local file has rows but is not replicated yet. It considers only the
+// databases that the operator specified on this node, and omits those that were removed from replication.
 func (s *Set) Unadopted(ctx context.Context) (names []string) {
 	for name := range s.Registry.Local() {
 		if d := s.Peek(name); d != nil && !s.unregistered(name) && d.Unadopted(ctx) {

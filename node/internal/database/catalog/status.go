@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/ownership"
 )
 
-// Status returns the status of all databases, including the rejected entries of the watched directory.
+// Status returns the status of each database in the set, followed by the rejected entries of the watched
+// directory.
 func (s *Set) Status(now time.Time) (all []api.Database) {
 	advisor := ownership.New(s.Config.DataDir)
 	for _, d := range s.All() {
@@ -54,15 +55,15 @@ func (s *Set) isPending(name string) bool {
 	return state != api.StatePrimary && state.Replicated()
 }
 
-// Dirs returns the directories that this node writes to, starting with the data directory. It may contain
+// Dirs returns the data directory, followed by the directory of each database file. The result may contain
 // duplicates.
 func (s *Set) Dirs() []string {
 	dirs := []string{s.Config.DataDir}
 	for _, d := range s.All() {
 		dirs = append(dirs, filepath.Dir(d.Path))
 	}
-	// Include databases that are not in the set yet, because the first election after a start may come before
-	// any is opened.
+	// Also include databases that have a path but are not in use yet. Elections check these directories for a
+	// full disk, and the first election after a start may come before any database is opened.
 	for _, name := range s.Names() {
 		if path, ok := s.Registry.Lookup(name); ok && s.Known(name) == nil {
 			dirs = append(dirs, filepath.Dir(path))

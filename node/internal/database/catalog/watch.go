@@ -38,10 +38,10 @@ func pollDirectory(ctx context.Context, changed func() []string) error {
 	}
 }
 
-// watchDirectory calls the changed callback whenever database files in dir may have appeared, been
-// completed or disappeared, until ctx is done. The callback returns the directories to watch, including
-// dir. If no inotify instance is available, or no watch is left for a subdirectory, watchDirectory falls
-// back to polling. It returns other inotify errors.
+// watchDirectory calls the changed callback when database files in dir are created, moved, closed after writing
+// or removed. The callback returns the directories to watch, including dir. watchDirectory runs until ctx is
+// done. If no inotify instance is available, or no watch is left for a subdirectory, it falls back to polling.
+// It returns other inotify errors.
 func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
@@ -97,8 +97,9 @@ type folderWatch struct {
 	watched map[string]bool
 }
 
-// add watches the directories that are not watched yet. It skips a directory that no longer exists. The
-// exception is the first directory to be watched: if that is missing, add fails.
+// add watches the directories that are not watched yet. It skips a subdirectory that has been removed since the
+// scan. If nothing is watched yet, a missing directory is an error, because the first directory added is the
+// root of the scan.
 func (w *folderWatch) add(folders []string) error {
 	for _, dir := range folders {
 		if w.watched[dir] {
@@ -125,7 +126,8 @@ func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 			return true
 		}
 		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		// A watched directory was removed. Forget all watches, so that the next scan adds them again.
+		// A watched directory was removed, and the kernel has dropped its watch. Clear the record of all
+		// watched directories, so that the removed one no longer counts as watched.
 		if mask&unix.IN_IGNORED != 0 {
 			clear(w.watched)
 		}
