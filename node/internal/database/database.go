@@ -24,8 +24,8 @@ type Database struct {
 	reported time.Time
 }
 
-// New returns an unopened database that stores its state in dir. moved is called whenever the position
-// visible to readers changes, and must not block.
+// New returns an unopened database that stores its state in dir. The moved callback is called whenever the
+// position visible to readers changes. It must not block.
 func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, moved func(*Database)) *Database {
 	d := &Database{Syncs: batch.Group[api.Synced]{Overlap: syncOverlap, Gather: true}}
 	d.Database = dbfile.New(s, name, path, dir, counts, func() { moved(d) })

@@ -18,14 +18,15 @@ import (
 // tries to switch over before it ends its term without a successor.
 const handOverWithin = 15 * time.Second
 
-// displaced reports whether capture stopped because the file was replaced or modified outside SQLite.
+// displaced reports whether err means that the database's files were replaced, removed, damaged or modified
+// outside SQLite.
 func displaced(err error) bool {
 	return errors.Is(err, capture.ErrReplaced) || errors.Is(err, capture.ErrRewritten)
 }
 
-// handleDisplaced reacts to a database file that was replaced or modified outside SQLite, after capture has
-// stopped with the error reason. [reconcile.DecidePrimary] chooses the reaction. handleDisplaced returns
-// nil if capture can continue.
+// handleDisplaced reacts to database files that were replaced, removed, damaged or modified outside SQLite. The
+// reason argument is the error that stopped the capture of commits from the WAL. [reconcile.DecidePrimary]
+// chooses the reaction. handleDisplaced returns nil if capture can continue.
 func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reason error) error {
 	d := r.Database
 	wrong, rewritten := errors.AsType[*capture.Rewritten](reason)
@@ -35,7 +36,7 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // This node is the only voter, so it stays primary. Return an error, so that Run reopens the file.
+	case reconcile.Capture: // This node is the only voter, so it stays primary. Each path below returns an error, because Run reacts to the error by reopening the file and retrying.
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
@@ -47,30 +48,33 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	// Do not hand the latest commits to another node: they may depend on pages that were written outside
-	// SQLite.
+	// Something other than SQLite wrote to the file, and the latest commits may be based on that foreign
+	// content. End the term without a switchover, which would send those commits to another node.
 	if rewritten {
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// The WAL is unusable, so its last commits cannot be captured. End the term without trying to hand them to
-	// another node.
+	// If the WAL is unusable, its last commits cannot be read. A switchover could not pass them to the next
+	// primary, so end this node's term without attempting one.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
 	return r.stepDown(ctx, c, r.refuse(reason))
 }
 
-// errWALLost stops capture on a sole voter whose -wal or -shm file was removed or damaged. The commits in
-// that WAL must then be restored from the node's log.
+// errWALLost indicates that the database's -wal or -shm file was removed or damaged while this node is the only
+// voter. No other node can take over, so this node restores the lost WAL's commits from its own transaction
+// log.
 var errWALLost = errors.New("the -wal or -shm file was removed or damaged; applications must reconnect")
 
-// lostWALWait limits how long drainLostWAL waits for a write transaction.
+// lostWALWait limits how long drainLostWAL waits for an application's write transaction to finish.
 const lostWALWait = 2 * time.Second
 
-// drainLostWAL logs the commits that are still readable in a WAL that was removed or damaged, and then
-// fences the database. If it fails, those commits are quarantined later.
+// drainLostWAL saves the last commits after the -wal or -shm file was removed, reading through the files that
+// are still open. It appends the commits to the transaction log and makes the database read-only. It skips both
+// steps if the open files are damaged. Commits that it does not save are left for the later recovery to
+// quarantine.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
 	d.Progress.SetState(api.StateRefused, errWALLost)
@@ -99,12 +103,14 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver tries to make another node primary, so that the damaged pages in this node's file can be repaired.
-// If that succeeds, or if the local log has those pages, handOver returns an error that ends this node's term
-// as primary. Otherwise this node stays primary and capture skips the damaged pages.
+// handOver tries to make another node primary, because this node can repair the damaged pages in its file only
+// after it steps down. If the switchover succeeds, handOver returns an error that ends this node's term. It
+// does the same if the local transaction log can supply those pages for the repair. Otherwise this node stays
+// primary and tolerates the damaged pages.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	if err := c.Ignore(ctx, wrong.Pages); err != nil { // skip the damaged pages so that capture of the others continues
+	// Keep reading new commits from the WAL despite the damaged pages.
+	if err := c.Ignore(ctx, wrong.Pages); err != nil {
 		return err
 	}
 	d.ReportDamage(wrong.Pages)
@@ -116,9 +122,9 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	return nil
 }
 
-// stepDown tries to make another node primary after this node's file was replaced. The new primary still
-// receives the commits to the old file, because capture holds that file's WAL open. If no node takes over in
-// time, stepDown returns an error that wraps err, and the caller must end its term as primary.
+// stepDown tries to make another node primary after this node's database file was replaced. This node still has
+// the old file's WAL open, so it can send the remaining commits to its successor. If the switchover is
+// abandoned, stepDown returns an error that wraps err, and the caller must end its term as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.MinDelay
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
@@ -126,17 +132,17 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		if failed == nil {
 			break
 		}
-		// Give up the switchover: the file was modified outside SQLite, so its last commits must not reach
-		// another node.
+		// Read the latest commits before retrying. If that shows that the file was modified outside SQLite,
+		// abandon the switchover. The commits may be based on foreign content and must not reach another node.
 		switch _, ferr := c.Flush(ctx); {
 		case errors.Is(ferr, capture.ErrRewritten):
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
-		case errors.Is(ferr, capture.ErrReplaced): // The remaining commits may mix pages of both files.
+		case errors.Is(ferr, capture.ErrReplaced): // The remaining commits may mix pages of the old database file and its replacement.
 			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// Capture the old file's remaining commits and fence it, so that applications that still have it open get
-			// an error.
+			// No node took over in time. Save the remaining commits of the file that was replaced, and make
+			// that file read-only. Applications that still have it open then get an error when they write.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)

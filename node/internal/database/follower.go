@@ -39,27 +39,29 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// Now returns the cluster's current timeline (the history of its terms), including databases added during
-	// this term. If Now is nil, the Line field is used.
+	// Now returns the cluster's current timeline: the sequence of epochs, and where each one starts in each
+	// database. Unlike the Line field, the result covers databases added during this term. If Now is nil, Line
+	// is used.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
-	// Returns the IDs of the running nodes that a database can be copied from, best first.
+	// Sources returns the IDs of the nodes that a database can be copied from, in the order in which to try
+	// them.
 	Sources func() []string
-	// Archive returns the newest restore point of a database, for seeding. It is nil if the cluster has no
-	// archive.
+	// Archive returns a database's newest restore point in the archive, from which a new replica can be
+	// created. The field is nil if the cluster has no archive.
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
-	// Last, if not nil, returns the end of the primary's log for a database, or false if that is unknown. The
-	// result may be cached, but dates from after this node subscribed to the primary's messages. So any newer
-	// transaction arrives as a message.
+	// Last returns the position at which the primary's log for a database ends, or false if that is unknown.
+	// The result may be cached. It is never older than this node's subscription to the primary's messages, so
+	// any newer transaction arrives as a message. The field may be nil.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
 	LookupChecksum func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
-	// Pulls limits how many databases catch up from other nodes at once, so that they can share connections.
-	// If it is nil, there is no limit.
+	// Pulls limits how many databases catch up from other nodes at once, so that they can share connections. A
+	// database that takes long stops counting toward the limit. If Pulls is nil, there is no limit.
 	Pulls dbfile.Limiter
 
 	clients sync.Map // Maps a node ID to its *pull.Client.
@@ -71,8 +73,9 @@ type arrival struct {
 	at time.Time
 }
 
-// Follower replicates one database from the primary for one term. It receives live messages, pulls missing
-// transactions, and logs and applies them. [Follower.Run] does this work in a single goroutine.
+// Follower replicates one database from the primary for one term. It receives the transactions that the primary
+// pushes over NATS and pulls any that are missing. It appends them to the local log and applies them to the
+// replica. [Follower.Run] does this work in a single goroutine.
 type Follower struct {
 	Database *Database
 	Upstream *Upstream
@@ -82,14 +85,15 @@ type Follower struct {
 	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// lookedUp is set once the follower has checked whether an unknown file at the replica's path is an
-	// earlier state of the database. Only Run uses it.
+	// A file of unknown origin at the replica's path may be an earlier state of the database. lookedUp is set
+	// once the follower has checked that, so that the check is not repeated. Only Run's goroutine uses the
+	// field.
 	lookedUp bool
 
 	repairMu       sync.Mutex
 	pendingRepairs []repairRequest // repair requests not yet started; guarded by repairMu
-	// One channel per repair request in progress. Each is closed when its repair has finished. Guarded by
-	// repairMu.
+	// activeRepairs has one channel per repair request in progress. Each is closed once the replica is repaired
+	// and has caught up. Guarded by repairMu.
 	activeRepairs []chan struct{}
 }
 
@@ -99,8 +103,8 @@ func NewFollower(d *Database, t *Upstream) *Follower {
 		repairRequested: make(chan struct{}, 1)}
 }
 
-// Offer queues a live message without blocking. If the inbox is full, the message is dropped and its
-// transaction is pulled later.
+// Offer queues a message that the primary pushed over NATS, without blocking. If the queue is full, the message
+// is dropped and its transaction is pulled later.
 func (f *Follower) Offer(m *stream.Message) {
 	select {
 	case f.inbox <- arrival{m, time.Now()}:
@@ -147,8 +151,9 @@ func (f *Follower) Run(ctx context.Context) {
 	}
 }
 
-// runOnce reconciles the file with the log and the timeline, and seeds or repairs the replica if necessary.
-// It then applies the primary's transactions until an error occurs.
+// runOnce makes the database file consistent with the local transaction log and the cluster's history. It
+// creates or repairs the replica if necessary. It then applies the primary's transactions until an error
+// occurs.
 func (f *Follower) runOnce(ctx context.Context) error {
 	if err := f.Database.ResolveComparison(ctx, f.lookupChecksum); err != nil {
 		return err
@@ -161,7 +166,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// Overwriting the file is safe, because Settle has already quarantined any data that the cluster lacks.
+		// A repair was requested. It may overwrite the file, because the Settle call above saves local commits
+		// that the cluster lacks in the quarantine directory. A file that Settle rejected as foreign or
+		// unopenable is renamed instead.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -188,7 +195,8 @@ func (f *Follower) recognise(ctx context.Context) bool {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	f.lookedUp = err == nil // The check reads the whole file, so repeat it only if it failed.
+	// Recognise reads the whole file, so call it again only if it failed.
+	f.lookedUp = err == nil
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("cannot determine whether the file at the replica's path is an earlier state of the database",
 			"database", f.Database.Name, "error", err)
@@ -245,7 +253,8 @@ func (f *Follower) stream(ctx context.Context) error {
 // fileCheckInterval is how often a follower checks that its replica has not been replaced or overwritten.
 const fileCheckInterval = 2 * time.Second
 
-// fileCheckStagger is the spacing between the checks of different replicas.
+// fileCheckStagger is the spacing of the time slots within fileCheckInterval. Each replica's periodic file
+// check runs in one slot, chosen by a hash of its name.
 const fileCheckStagger = 200 * time.Millisecond
 
 // nextFileCheck returns a channel that fires when this replica is due to be checked. Checks are staggered,
@@ -254,9 +263,9 @@ func (f *Follower) nextFileCheck() <-chan time.Time {
 	return aligned.AfterAmong(fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
-// checkFile returns an error if the replica was replaced or overwritten, which makes Run reconcile the file
-// with the log again. If the quick check could not cover every page, checkFile starts Upstream.Examine in
-// the background.
+// checkFile returns an error if the replica was replaced or overwritten. Run then makes the file consistent
+// with the log again. If another program wrote to the file, checkFile compares only a limited number of pages.
+// If those match but the file has more, it starts a full verification in the background.
 func (f *Follower) checkFile(ctx context.Context) error {
 	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
@@ -288,12 +297,13 @@ func (f *Follower) fillGap(ctx context.Context) error {
 	return err
 }
 
-// handleMessage logs and applies the transaction in a message from the primary. It ignores duplicates and
-// messages of other epochs. It returns errGap or errAnnounced if the follower must pull instead.
+// handleMessage appends the transaction in a message from the primary to the log, and applies it. It ignores
+// duplicates and messages of other epochs. It returns errGap or errAnnounced if the follower must pull instead.
 func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {
-		return nil // sent by a deposed primary or by the next one
+		// Ignore a message from an earlier or later primary. This Follower serves only one epoch.
+		return nil
 	}
 	last := f.Database.TXLog.Last(f.Database.Name)
 	f.Database.Progress.ObservePrimary(h.Post, time.Now())
@@ -312,9 +322,9 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive logs and then applies a transaction that continues the log. record is the encoded transaction, or
-// nil to have the log encode it. authority is the sender's epoch: receive fails if this node has promised a
-// higher one to a candidate.
+// receive appends a transaction to the log and then applies it to the replica. The transaction must continue
+// the log. The record argument is the encoded transaction, or nil to have the log encode it. The authority
+// argument is the sender's epoch: receive fails if this node has promised a higher epoch to a candidate.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {

@@ -28,8 +28,8 @@ const fenceConcurrency = 8
 // NewHandover returns a handover that holds no locks yet.
 func NewHandover() *handover { return &handover{held: map[*Database]*sqlitedb.WriteLock{}} }
 
-// Drain concurrently acquires the write lock of each database and captures its remaining commits. It skips
-// databases that are not being captured.
+// Drain concurrently acquires the write lock of each database and appends the remaining commits in its WAL to
+// the transaction log. It skips databases whose commits this node is not currently capturing.
 func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, d := range all {
@@ -51,9 +51,9 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence durably makes read-only the databases that [handover.Drain] has locked. After an error, some may be
-// fenced while the others remain locked. The caller sets replicated if another node has all commits of these
-// databases.
+// Fence durably marks each database that [handover.Drain] locked as read-only. After an error, some databases
+// may be read-only while the others remain locked. Pass true for the replicated argument if another node has
+// all commits of these databases.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
@@ -61,8 +61,8 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			// Check that the files are still at their path before fencing, because the fence stops capture and may close
-			// them.
+			// Check now whether the open database files are still at their path. Making the database read-only,
+			// below, stops the goroutine that replicates it, and that may close the files.
 			at := d.IntactAt()
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
@@ -85,9 +85,10 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	return nil
 }
 
-// Undo makes the locked or fenced databases writable again. It lifts a fence only if the valid callback
-// reports that this node still holds its lease. It uses its own timeout, since the handover's context may
-// already be canceled. After an error, some database remains unwritable and the term must end.
+// Undo makes the databases writable again: it releases the write locks that Drain acquired, and reverts any
+// read-only marks that Fence set. It reverts a mark only if the callback reports that this node still holds its
+// lease. Undo uses its own timeout, since the handover's context may already be canceled. After an error, a
+// database may remain unwritable, so the term must end.
 func (h *handover) Undo(valid func() bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), undoWait)
 	defer cancel()

@@ -29,28 +29,34 @@ type Session struct {
 	// Reports whether this node may still write: its lease is valid and the guard process has not fenced this
 	// epoch.
 	Valid func() bool
-	// Set during a switchover or a clean shutdown. That code, not [Primary], then makes the databases
-	// read-only.
+	// HandingOver is set during a switchover and in the last step of a clean shutdown. The switchover or
+	// shutdown code then makes the databases read-only, and [Primary] does not.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
 	// Registered reports whether the cluster state has any record of a database, even one that marks it as
 	// unregistered. If the field is nil, every database counts as registered.
 	Registered func(db string) bool
-	OnWrite    func()      // called for each captured transaction that was written in this term
-	Sole       func() bool // reports whether no other node can become primary
-	// Newest, if not nil, checks that this node's file is not out of date when a database was registered again
-	// in this term. It returns an error if another node may have newer data, or if the cluster state cannot be
-	// updated. This node must then not accept writes to the database.
+	// OnWrite is called for each transaction that is captured from the WAL, except those found while the
+	// database is being opened.
+	OnWrite func()
+	Sole    func() bool // reports whether this node is the only voter, so that no other node can become primary
+	// Newest guards against resuming replication from an outdated file. That risk arises for a database that
+	// was unregistered earlier and registered again in this term. Newest returns an error if another node may
+	// have newer data, or if the cluster state cannot be updated. After an error, this node must not accept
+	// writes to the database. The field may be nil.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
-	HandOver       func(ctx context.Context) error
-	HandOverWithin time.Duration // how long to retry a required switchover; 0 means the default
+	HandOver func(ctx context.Context) error
+	// HandOverWithin is how long to keep trying to switch over after a database file was replaced. Zero selects
+	// the default.
+	HandOverWithin time.Duration
 	// Compare, if not nil, is called before this node starts to replicate its local file as a new database. It
 	// returns an error while other hosts have, or may have, a different file for that database.
 	Compare func(ctx context.Context, d *Database) error
-	// Fetch copies a database from another node when this node has no usable data for it. The error wraps
-	// [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
+	// Fetch copies a database from another node when this node has no usable data for it. If the database is
+	// not replicated yet, Fetch instead tries to hand the primary role to the node that has its file. The error
+	// wraps [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
 	Fetch    func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
 }
@@ -70,19 +76,19 @@ func (t *Session) awaitWritable(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// termPollInterval is how often awaitWritable checks the lease.
+// termPollInterval is how often awaitWritable checks whether applications may write again.
 const termPollInterval = 20 * time.Millisecond
 
-// Primary captures the commits of one database for one term, logs them and publishes them to the followers.
-// [Primary.Run] does this work in a single goroutine.
+// Primary replicates one database for one term as primary. It reads commits from the WAL, appends them to the
+// transaction log and publishes them to the followers. [Primary.Run] does this work in a single goroutine.
 type Primary struct {
 	Database *Database
 	Session  *Session
 	// This database's handle in the archiver. It is unset if the term has no archiver, and until capture has
 	// started.
 	archive fanout.Database
-	// Set while runCapture runs, that is, once startup has finished. Transactions shipped during startup were
-	// committed before this term, so they do not trigger Session.OnWrite.
+	// capturing is set while runCapture runs, that is, once the database's startup has finished. Transactions
+	// found during startup may predate this term, so they do not trigger Session.OnWrite.
 	capturing bool
 	termEnded bool // the term has ended, and its last commits are being captured
 }
@@ -90,9 +96,9 @@ type Primary struct {
 // NewPrimary returns a Primary that replicates d during the given term.
 func NewPrimary(d *Database, term *Session) *Primary { return &Primary{Database: d, Session: term} }
 
-// Run captures and ships transactions until ctx is done, then stops capture and returns nil. The caller is
-// responsible for fencing. Transient errors are retried; a returned error means that this node can no
-// longer be primary.
+// Run replicates the database's commits to the followers until ctx is done, and then returns nil. The database
+// may still be writable afterward, so the caller is responsible for making it read-only. Run retries after
+// transient errors. A returned error means that this node can no longer be primary.
 func (r *Primary) Run(ctx context.Context) error {
 	wait, last := backoff.MinDelay, ""
 	for ctx.Err() == nil {
@@ -130,9 +136,9 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover is called after capture has stopped because the file was fenced (marked read-only). It
-// reports whether a switchover did that: either one is in progress, or the mark is gone again because a
-// failed switchover removed it.
+// fencedBySwitchover reports whether a switchover is the reason that the file was found marked read-only
+// (fenced). It returns true during a switchover. It also returns true if the mark is gone, because a failed
+// switchover removes the mark.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -169,7 +175,8 @@ func (r *Primary) notCreated(err error) bool {
 		r.Database.TXLog.Last(r.Database.Name).IsZero()
 }
 
-// runOnce unfences the database and captures it until the file must be reopened or the term ends.
+// runOnce makes the database writable and replicates its commits until the file must be reopened or the term
+// ends.
 func (r *Primary) runOnce(ctx context.Context) (err error) {
 	var c *capture.Capture
 	release := r.Database.OpenLimiter.AcquireBriefly(ctx)
@@ -192,8 +199,9 @@ func (r *Primary) runOnce(ctx context.Context) (err error) {
 	return errors.Join(err, r.Database.Close(ctx))
 }
 
-// runCapture runs c until ctx is done or an unrecoverable error occurs. After a transient error, such as a
-// full disk, it retries with the same capture, whose read lock on the WAL ensures that no commit is missed.
+// runCapture reads commits from the WAL with c until ctx is done or an unrecoverable error occurs. After a
+// transient error, such as a full disk, it runs c again. No commit is missed, because c keeps its read lock on
+// the WAL.
 func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error) {
 	r.Database.removeSpools()
 	r.Database.SetCapture(c)
@@ -216,7 +224,8 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
 			}
-			continue // capture continues, without the damaged pages
+			// A few pages of the file are damaged, but this node stays primary. Keep replicating new commits.
+			continue
 		}
 		// The lease has expired. Resume if a late renewal arrives. No commit was missed, because capture still
 		// holds its read lock on the WAL.
@@ -237,12 +246,12 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	}
 }
 
-// drainAndFence logs the last commits at the end of a term and fences the database. Otherwise those commits
-// would exist only in this node's file, where the next candidate cannot see them. They are not logged if
-// this node has already promised a later epoch.
+// drainAndFence appends the term's last commits to the transaction log and makes the database read-only. The
+// next election compares logs, so it would miss commits that exist only in the database file. The append fails
+// if this node has already promised a higher epoch to a candidate.
 //
-// It does nothing during a switchover or on a sole voter. After a failure, the database stays unfenced
-// until the caller of Run fences all databases.
+// drainAndFence does nothing during a switchover or if this node is the only voter. If it fails, the database
+// stays writable until the node makes all its databases read-only after [Primary.Run] returns.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -260,19 +269,20 @@ func (r *Primary) drainAndFence(c *capture.Capture) {
 	}
 }
 
-// tailWait limits how long drainAndFence waits for a write transaction.
+// tailWait limits how long drainAndFence waits for an application's write transaction to finish.
 const tailWait = 100 * time.Millisecond
 
-// unrecoverable reports whether rerunning the same capture cannot fix err.
+// unrecoverable reports whether err would recur if the same [capture.Capture] were run again.
 func unrecoverable(err error) bool {
 	return slices.ContainsFunc([]error{
 		capture.ErrFenced, capture.ErrReplaced, capture.ErrPageSize, capture.ErrRewritten, capture.ErrDiscontinuous,
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin prepares the database and starts capturing it. If the database has no log yet, its file becomes the
-// first transaction. begin then logs and publishes the record that starts the epoch, if the log lacks it, and
-// makes the file writable. Finally it ships any commits that applications made while capture was not running.
+// begin prepares the database and starts capturing commits from its WAL. If the database has no transaction log
+// yet, its file becomes the first transaction. begin then appends and publishes the record that starts the
+// epoch, if the log lacks it, and makes the file writable. Finally it replicates any commits that applications
+// made while capture was not running.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openOrFetch(ctx); err != nil {
@@ -324,7 +334,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	// Capture accepted the file's content, so durably record that applications may write to this file.
+	// Durably record that applications may write to this file. If the file may have had unreplicated commits,
+	// this step waits until now, when Resume has checked the file's content and accepted it.
 	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -343,9 +354,9 @@ func (r *Primary) checkNewest(ctx context.Context) error {
 	return r.Session.Newest(ctx, r.Database.Name)
 }
 
-// openOrFetch opens the database, and fetches it from another node if necessary. It tries to fetch if this
-// node has neither a log nor any rows for the database. It also does so if this node has a log but no usable
-// replica, unless it is the only voter.
+// openOrFetch opens the database. It tries to fetch the database from another node in two cases:
+//   - This node has no transaction log for the database, and the file is missing or has no rows.
+//   - This node has a log but no usable replica, and the cluster has other voters.
 func (r *Primary) openOrFetch(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
@@ -378,8 +389,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// No node has the database. But this file, which has no rows, was made read-only in order to receive a
-	// replica. Make it writable again for the application.
+	// No other node has the database, so the application will use this file, which has no rows. This node made
+	// the file read-only earlier, expecting to replace its content with a replica. Make the file writable
+	// again.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -387,9 +399,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	return err
 }
 
-// findReplica fetches a replica from another node when this node has only the database's log. If the file
-// is missing, it first creates a placeholder. That prevents applications from creating a new file, which
-// would replace the cluster's database.
+// findReplica copies the database from another node. It is called when this node has the database's transaction
+// log but no usable file. If the file is missing, findReplica first puts an empty read-only database at its
+// path. Otherwise an application could create a new file there, which would replace the cluster's database.
 func (r *Primary) findReplica(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
@@ -404,9 +416,10 @@ func (r *Primary) findReplica(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch logs and ships the record that starts the epoch for this database. The record holds the WAL
-// location at which capture resumes. If written is true, applications may have made commits that the log
-// lacks, so that location is the last logged one. Otherwise it is the current end of the WAL.
+// openEpoch appends and publishes the log record that starts the epoch for this database. The record holds the
+// WAL location from which commits are read next. Normally that is the current end of the WAL. The written
+// argument is true if the WAL may hold commits that the log lacks. The record then keeps the last logged
+// location, so that those commits are read.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch
@@ -421,7 +434,8 @@ func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written 
 	return h, r.ship(&walstream.Txn{Header: h, Pages: walstream.NoPages})
 }
 
-// Ship logs a captured transaction and publishes it to the followers. It implements [capture.Sink].
+// Ship appends a transaction read from the WAL to the transaction log, and publishes it to the followers. It
+// implements [capture.Sink].
 func (r *Primary) Ship(_ context.Context, txn *walstream.Txn) error {
 	txn.Time = r.Database.Now()
 	if err := r.ship(txn); err != nil {

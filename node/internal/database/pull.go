@@ -50,8 +50,9 @@ func unappliable(err error) bool {
 	return errors.Is(err, apply.ErrChecksum) || errors.Is(err, apply.ErrPageSize)
 }
 
-// pullFromPeers pulls from the other nodes and, if that made progress, pulls the remainder from the
-// primary. Otherwise it returns reason, the primary's original error.
+// pullFromPeers pulls from the nodes other than the primary, after a pull from the primary has failed. If that
+// makes progress, it pulls the remainder from the primary. Otherwise it returns the original error, which is
+// the reason argument.
 func (f *Follower) pullFromPeers(ctx context.Context, query pull.Since, reason error) error {
 	before := f.Database.TXLog.Last(f.Database.Name)
 	query.Follow = false
@@ -87,16 +88,17 @@ func (t *Upstream) client(node string) *pull.Client {
 // errQuiet ends a pull when no further transaction has arrived in time, usually within followLinger.
 var errQuiet = errors.New("nothing more to pull")
 
-// followLinger is how long a pull with Follow set stays open to wait for the next large transaction.
-// Without that wait, each transaction of a bulk load would need its own connection and handshake.
+// followLinger is how long a streaming pull (see [pull.Since].Follow) stays open to wait for the next large
+// transaction. Without that wait, each transaction of a bulk load would need its own connection and handshake.
 const followLinger = 20 * time.Millisecond
 
-// PullFrom logs and applies the transactions that another node has beyond the local log. It fails at the
-// first transaction that is not on the given timeline (the cluster's history). A node that has not yet
-// reconciled its own log may send such a transaction.
+// PullFrom fetches the transactions that another node has beyond the local log, appends them to that log and
+// applies them. It fails at the first transaction that is not on the given timeline (the cluster's history). A
+// node may send such a transaction if it has not yet discarded commits that a failover lost.
 //
 // If query.Follow is set, PullFrom keeps receiving while large transactions arrive in quick succession. It
-// returns after a small one, because those also arrive over NATS.
+// returns after the first transaction that is small enough for NATS. The primary pushes such transactions over
+// NATS, so they need no pull.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -110,8 +112,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer cancel()
 	pullCtx, stopPull := context.WithCancelCause(ctx)
 	defer stopPull(nil)
-	// quiet ends the pull when no transaction arrives in time. It is stopped while a transaction is being
-	// applied.
+	// The quiet timer ends the pull when no transaction arrives in time. It is stopped while a transaction is
+	// being applied.
 	quiet := time.AfterFunc(time.Hour, func() { stopPull(errQuiet) })
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
@@ -149,9 +151,9 @@ func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	return line.OnLine(name, p)
 }
 
-// receivePulled logs and applies a pulled transaction. The records of a large transaction can be read only
-// once, so they are streamed to the log and then applied from memory, or read back from the log if they did
-// not fit in the buffer.
+// receivePulled appends a pulled transaction to the log and applies it. A large transaction arrives as a stream
+// that can be read only once, so it is copied to the buffer while it is appended. If it does not fit in the
+// buffer, it is read back from the log to be applied.
 func (d *Database) receivePulled(ctx context.Context, authority walstream.Epoch, pulled *pull.Pulled,
 	buffer *pull.RecordBuffer) error {
 	txn, before := pulled.Txn, d.TXLog.Last(d.Name)

@@ -29,8 +29,8 @@ import (
 // cluster's history (its timeline).
 var errOffTimeline = errors.New("the source is not on the cluster's timeline")
 
-// errBehind indicates that a node or the archive offered a state that is older than this node's last commit
-// in the cluster's history.
+// errBehind indicates that a node or the archive offered a database state that lacks commits this node already
+// has. Commits that the cluster discarded in a failover do not count.
 var errBehind = errors.New("the source is behind")
 
 // seed creates a replica of the database when this node has no file for it. It tries the archive first, which
@@ -115,16 +115,17 @@ func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch
 	return d.repair(ctx, authority, dial, line, nil)
 }
 
-// repair fetches the pages that differ from another node's replica and applies them as one transaction, so
-// that readers are not interrupted. The log then restarts at that node's position. If the page size
-// differs, the replica is recreated instead.
+// repair fetches the pages that differ from another node's replica and applies them as one transaction, so that
+// readers are not interrupted. The log then restarts at that node's position. If the page size differs, the
+// replica is recreated instead.
 //
-// The parameter found is the result of a recent verification, or nil. Unless it lists every damaged page,
-// repair first rescans the file to update the checksum table. The listed pages are always fetched, because
-// page checksums do not detect every fault.
+// The differing pages are identified by their stored checksums. The last argument is a recent verification
+// report, or nil. If there is no report or its list of damaged pages is incomplete, repair first recomputes the
+// checksums from the file. The pages that the report lists are always fetched, because checksums do not detect
+// every fault.
 func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
 	found *dbfile.Report) error {
-	damaged := 0 // Number of damaged pages that this node reported while it was primary.
+	damaged := 0 // Number of damaged pages in the database's status, for the log message below.
 	if found == nil {
 		// No verification has listed the damaged pages, so pretend that an unknown page is damaged. That forces
 		// the full rescan below.
@@ -184,8 +185,8 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	return spool.Remove()
 }
 
-// createReplica seeds a replica that does not exist yet. The file is built under a temporary name and
-// renamed into place.
+// createReplica copies the whole database from another node to create a replica that does not exist yet. The
+// file is built under a temporary name and renamed into place.
 func (d *Database) createReplica(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line) error {
 	done, err := d.FetchLimiter.Acquire(ctx)
 	if err != nil {
@@ -261,8 +262,9 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 	return errors.Join(err, spool.Close())
 }
 
-// fetch downloads the differing pages into a temporary file (the spool), resuming an interrupted download
-// if there is one. On success, the caller must close the spool.
+// fetch downloads another node's pages into a temporary file (the spool). It skips the pages whose checksums
+// match the local ones in the have argument; if that is nil, it downloads all pages. It resumes an interrupted
+// download if there is one. On success, the caller must close the spool.
 func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
 	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
@@ -285,7 +287,7 @@ func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line,
 // spoolPath returns the path at which pages from other nodes are stored until they are applied.
 func (d *Database) spoolPath() string { return filepath.Join(d.Dir, "spool") }
 
-// removeSpools removes downloads that a crash left behind and that the replica no longer needs.
+// removeSpools removes the temporary files of interrupted downloads, which the replica no longer needs.
 func (d *Database) removeSpools() {
 	for _, path := range []string{d.spoolPath(), d.archiveSpoolPath()} {
 		if err := os.RemoveAll(path); err != nil {
@@ -295,8 +297,8 @@ func (d *Database) removeSpools() {
 	}
 }
 
-// reportProgress shows the progress of a repair or seed in the database's status, and logs it every few
-// seconds.
+// reportProgress shows in the database's status how far a page download from another node has progressed, and
+// logs it every few seconds.
 func (d *Database) reportProgress(p pull.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
 	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {

@@ -35,8 +35,9 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 // errRepairRequested interrupts streaming so that a requested repair can start.
 var errRepairRequested = errors.New("repairing the replica on request")
 
-// replaceUnopenable handles an error that Settle returned before a requested repair. If err means that the
-// file is not this cluster's replica or cannot be opened, replaceUnopenable renames the file and returns
+// replaceUnopenable moves an unusable database file aside, so that a requested repair can fetch the whole
+// database. err is the result of opening and checking the file. If err means that the file cannot be opened or
+// is not this cluster's replica, replaceUnopenable renames the file and returns an error that wraps
 // [dbfile.ErrAbsent]. Otherwise it returns err.
 func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
@@ -49,8 +50,8 @@ func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	return fmt.Errorf("open %s: %w", d.Path, dbfile.ErrAbsent)
 }
 
-// finishRepairs notifies the waiters of the repairs in progress that the replica has caught up. Requests
-// that arrived later stay pending.
+// finishRepairs closes the channel of each repair request in progress, to signal that the replica has caught
+// up. Requests that have not been started stay pending.
 func (f *Follower) finishRepairs() {
 	f.repairMu.Lock()
 	defer f.repairMu.Unlock()
@@ -60,8 +61,9 @@ func (f *Follower) finishRepairs() {
 	f.activeRepairs = nil
 }
 
-// startRepairs marks the pending repair requests as in progress, and reports whether there were any. If there
-// was exactly one, found is its list of damaged pages, which may be nil. Otherwise found is nil.
+// startRepairs marks the pending repair requests as in progress, and reports whether there were any. If exactly
+// one request was pending, it also returns that request's report of damaged pages. A nil report means that all
+// pages must be compared.
 func (f *Follower) startRepairs() (found *dbfile.Report, wanted bool) {
 	select {
 	case <-f.repairRequested:

@@ -20,9 +20,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RestoreFromArchive creates a fenced replica from a restore point and restarts the log there. The replica
-// must not exist yet. Downloaded objects are kept until the restore succeeds, so an interrupted restore can
-// resume. The restore fails if this node has promised an epoch higher than authority.
+// RestoreFromArchive creates a read-only replica from a restore point in the archive, and restarts the log at
+// that position. The replica must not exist yet. Downloaded objects are kept until the restore succeeds, so an
+// interrupted restore can resume. The restore fails if this node has promised a candidate a higher epoch than
+// the authority argument.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
@@ -69,8 +70,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Check the epoch with Gate.Enter only now, after the slow download. Until release is called, this node
-		// cannot answer a candidate, so entering earlier could stall an election.
+		// Check only now, after the slow download, that no higher epoch has been promised to a candidate.
+		// Gate.Enter also blocks this node's replies to candidates until restoreOnce returns, so calling it
+		// earlier could stall an election.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -108,9 +110,9 @@ func (d *Database) prepareForReplica() error {
 	return apply.RemoveLeftovers(d.Path)
 }
 
-// clearStrayWAL removes the -wal and -shm files if the database file is missing or is a placeholder. It
-// renames a non-empty -wal instead of deleting it, because it may hold data. For example, an operator may
-// be copying a backup into place file by file.
+// clearStrayWAL removes the -wal and -shm files if the database file is missing or is a placeholder (an empty
+// read-only database that reserves the path). It renames a non-empty -wal instead of deleting it, because that
+// file may hold data. For example, an operator may be copying a backup into place file by file.
 func (d *Database) clearStrayWAL() error {
 	if _, err := os.Lstat(d.Path); !errors.Is(err, fs.ErrNotExist) && !apply.IsPlaceholder(d.Path) {
 		return err
@@ -141,9 +143,9 @@ func (d *Database) ReportRestore(p restore.Progress) {
 type Occupant int
 
 const (
-	free    Occupant = iota // no file, or a placeholder
+	free    Occupant = iota // no file, or only the empty read-only database with which lsnode reserves the path
 	Ours                    // a file that an earlier restore created before it was interrupted
-	Foreign                 // any other file
+	Foreign                 // a file that is not known to come from an earlier restore on this node
 )
 
 // PathOccupant returns what is at the path of a database that is to be restored and has no log yet.
@@ -152,7 +154,9 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		return Foreign, nil // without a state record, this node did not create the file
+		// A restore writes a state file along with the database. That file is missing, so the database file has
+		// another origin.
+		return Foreign, nil
 	}
 	if err := d.Open(ctx, false); err != nil {
 		return Foreign, nil

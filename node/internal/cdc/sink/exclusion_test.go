@@ -33,8 +33,8 @@ func TestMistypedExclusionHoldsDelivery(t *testing.T) {
 	}
 }
 
-// If a migration renames an excluded table or column, delivery stalls and backfills are rejected until the
-// sink's options exclude the new name.
+// Renaming an excluded table or column must not reveal its values. Delivery stalls, and a request to resend a
+// table is rejected. Delivery resumes once the sink's options exclude the new name.
 func TestMigrationHoldsDelivery(t *testing.T) {
 	const rebuild = `CREATE TABLE sales(id INTEGER PRIMARY KEY, status, note, x); INSERT INTO sales SELECT *, 1 FROM orders;
 		DROP TABLE orders`
@@ -64,8 +64,8 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// Delivery stalls if an excluded column is renamed before the snapshot reaches its table, even though no
-// rename event is sent in that case.
+// Delivery stalls if an excluded column is renamed before the initial snapshot of all rows reaches its table.
+// In that case no schema event reports the rename.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

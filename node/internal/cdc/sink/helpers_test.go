@@ -30,8 +30,10 @@ type cluster struct {
 	offsets map[Pair]string // guarded by mu
 	err     error           // if set, SaveOffsets fails with it; guarded by mu
 
-	epoch      uint64        // Config.Epoch for the next Sender.
-	startAtEnd map[Pair]bool // Config.StartAtEnd for the next Sender.
+	epoch uint64 // the epoch in which the next Sender runs
+	// startAtEnd marks the receivers that skip a database's existing rows. It is passed to the next Sender as
+	// Config.StartAtEnd.
+	startAtEnd map[Pair]bool
 }
 
 // member is a fake node with its own change log. It implements [Node].
@@ -86,7 +88,7 @@ func (c *cluster) newMember(t *testing.T, w *cdctest.Source) member {
 	return member{c, f}
 }
 
-// send runs a Sender on m until end is called.
+// send runs a Sender on m until the returned function is called or the test ends.
 func send(t *testing.T, m member, receivers ...string) (s *Sender, end func()) {
 	t.Helper()
 	all, err := ParseReceivers(receivers)
@@ -125,7 +127,7 @@ type shop struct {
 	mu           sync.Mutex
 	id           string            // webhook-id of the current request; guarded by mu
 	applied      map[string][]byte // body by webhook-id; guarded by mu
-	repeated     int               // number of duplicate requests; guarded by mu
+	repeated     int               // number of accepted requests that were duplicates; guarded by mu
 	requestTimes []time.Time       // guarded by mu
 	events       int               // number of events applied; guarded by mu
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// message is an event prepared for delivery.
+// message is an event from the change log, prepared for delivery to a webhook or to NATS.
 type message struct {
 	database string
 	key      string          // ID by which the receiver detects duplicates; see keyGenerator.next
@@ -24,7 +24,8 @@ type message struct {
 	Data     json.RawMessage `json:"data"`
 }
 
-// publisher sends messages to one receiver. The deliveries of several databases use it concurrently.
+// publisher sends messages to one receiver. It must be safe for concurrent use, because each database's changes
+// are sent from a separate goroutine.
 type publisher interface {
 	// publish returns nil once the receiver has acknowledged all messages, which belong to one database. After
 	// an error the receiver may have some of them.
@@ -45,14 +46,16 @@ type retryAfterError struct {
 type keyGenerator struct {
 	receiver, database string
 
-	last     string // ID of the previous event
-	repeated int    // Number of further row events that had the same ID, used to keep their keys distinct.
+	last string // ID of the previous event
+	// repeated counts the row events that have reused the ID of the previous event. It resets when the ID
+	// changes, and it keeps their deduplication keys distinct.
+	repeated int
 }
 
-// next returns the deduplication key of e, given the receiver's current offset. The key includes how often
-// rows have been sent again (resets and backfills), so that the receiver does not drop those rows as
-// duplicates. Dots in the key become "~", because a webhook signature uses dots to separate the key from the
-// other signed fields.
+// next returns the deduplication key of e, given the receiver's current offset. The key includes the number of
+// times that existing rows have been sent to the receiver. Otherwise the receiver would drop deliberately
+// resent rows as duplicates. Dots in the key become "~", because a webhook signature uses dots to separate the
+// key from the other signed fields.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0

@@ -56,7 +56,7 @@ func (n *natsStream) subject(m *message) string {
 	return s
 }
 
-// token percent-encodes name so that it forms a single subject token.
+// token percent-encodes name so that it forms a single token of a NATS subject.
 func token(name string) string {
 	var out strings.Builder
 	for _, c := range []byte(name) {

@@ -161,7 +161,8 @@ func TestStreamMessageSize(t *testing.T) {
 		last, err := stream.GetLastMsgForSubject(t.Context(), "s.app.orders")
 		return err == nil && strings.Contains(string(last.Data), `"kept"`)
 	})
-	// The long value is the primary key, which is never shortened.
+	// This row cannot be made to fit. Its long value is the primary key, and the event's "key" field is never
+	// shortened.
 	w.Commit("INSERT INTO named VALUES(printf('%.*c',10000,'k'),1)", false)
 	waitFor(t, "an error", func() bool { return strings.Contains(fmt.Sprint(s.Status("app")[0].Err), "max_msg_size") })
 }

@@ -12,22 +12,30 @@ import (
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// Older versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they take
-// BEGINS as zero and resume at the same event.
+// The uppercase parts are the fields id, begins, tag, tagEpoch and selection. The suffix is present if the
+// complete field is true.
+//
+// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they
+// take BEGINS as zero and resume at the same event.
 type offset struct {
-	// id is the last acknowledged event ID. It is empty if there is none, and [changelog.Start] if the receiver
-	// needs all rows.
+	// id identifies the last event that the receiver acknowledged. It has two special values: "" if the
+	// receiver has no position yet, and [changelog.Start] if all existing rows must be sent first.
 	id string
-	// How often the receiver was sent existing rows: the number of begin events plus the number of backfills. It
-	// is part of the message IDs.
-	begins   int
-	complete bool // All rows were delivered, but the "complete" event that ends them was not.
+	// begins counts how often the receiver was sent existing rows, either of the whole database or of
+	// individual tables. The count is part of the message IDs, so that resent rows are not dropped as
+	// duplicates.
+	begins int
+	// complete is true while the "complete" event is still to be delivered. That event tells the receiver that
+	// all existing rows have been sent.
+	complete bool
 
-	// tag is a random part of the message IDs. It separates this stream from those of other receivers, and from
-	// earlier streams of the same receiver whose offset was deleted. Offsets from older versions have none.
+	// tag is a random string that is included in message IDs. It keeps the IDs distinct from those of other
+	// receivers, and from IDs that this receiver got before its offset was deleted. Offsets written by older
+	// lsnode versions have no tag.
 	tag string
-	// tagEpoch is the first epoch whose events have the tag in their message IDs, or 0 for all epochs. Earlier
-	// events keep their untagged IDs, because an older lsnode version may have sent them already.
+	// tagEpoch is the first epoch whose message IDs include the random string in the tag field, or 0 for all
+	// epochs. Events of earlier epochs keep IDs without that string, because an older lsnode version may have
+	// sent them already.
 	tagEpoch uint64
 	// selection records which tables and columns the receiver had selected, encoded by [selection.String].
 	selection string
@@ -62,20 +70,21 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether an older version wrote the offset, so that its message IDs lack the random tag.
+// untagged reports whether an older lsnode version wrote the offset. Such an offset lacks the random string
+// (the tag) that makes message IDs unique per receiver.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill returns an offset that continues p and also resends all rows of the given tables. If that
-// offset would be too long to store, the result requests all rows of all tables instead.
+// withBackfill returns a copy of p that also requests a backfill: the receiver is sent all rows of the given
+// tables again. If the result would be too long to store, it requests all rows of all tables instead.
 func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Increment p.begins, which is part of the message IDs. Otherwise the receiver would drop a repeated
-	// backfill of an unchanged database as a duplicate. An undelivered "complete" event is dropped, because the
-	// backfill ends with its own.
+	// Count this resend of rows, because the count is part of the message IDs. If the IDs stayed the same, the
+	// receiver would drop unchanged rows as duplicates. Also discard a pending "complete" event (the end marker
+	// of previously sent rows), because a new one follows the resent rows.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -83,19 +92,24 @@ func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	return p, nil
 }
 
-// resumeFacts holds the facts that decide where a delivery starts.
+// resumeFacts holds the inputs that decide from which offset a database's changes are sent to a receiver.
 type resumeFacts struct {
-	saved      offset // from the cluster state; zero if there is none
-	startAtEnd bool   // The receiver was configured after the database existed, so it may skip the existing rows.
-	// Set if another receiver of this database has an offset from an older version, whose message IDs lack the
-	// random tag. Those IDs could equal this receiver's.
+	saved offset // from the cluster state; zero if there is none
+	// startAtEnd is true if the receiver was just added for a database that already existed. The receiver then
+	// gets only new changes, unless it has the option from=start.
+	startAtEnd bool
+	// shared is true if this receiver's message IDs could equal those of another receiver of the same database.
+	// That can happen if an older lsnode version saved the other receiver's offset, because those versions do
+	// not make IDs unique per receiver.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
-	tag    string // A new random tag for message IDs, used if the offset needs one.
+	// tag is a fresh random string that makes message IDs unique per receiver. It is used if no offset is
+	// saved, or if the saved offset has no such string and the IDs could collide.
+	tag string
 }
 
-// firstOffset returns the offset at which a delivery to r starts. It continues the saved offset, if there is
-// one, and may also request the rows of newly selected tables. Without a saved offset it requests all rows,
+// firstOffset returns the offset from which changes are sent to r. It continues from the saved offset, if there
+// is one, and may also request the rows of newly selected tables. Without a saved offset it requests all rows,
 // unless r is new and wants only new changes.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
@@ -106,9 +120,9 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// Offsets from older versions lack the random tag that makes message IDs unique per receiver. Add one only
-	// if the IDs could collide with another receiver's. Otherwise keep the IDs, which older nodes in the
-	// cluster also generate.
+	// An offset saved by an older lsnode version lacks the random tag that makes message IDs unique per
+	// receiver. Add a tag only if the IDs could collide with another receiver's. Without a tag, the IDs stay
+	// the same if a node with the older version becomes primary and resends events.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

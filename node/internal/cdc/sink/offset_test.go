@@ -23,8 +23,8 @@ func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, stri
 
 var shopApp = Pair{"shop", "app"}
 
-// A new receiver skips the existing rows. If its offset is later lost, it gets all rows under new message
-// IDs, even if the database has not changed.
+// A new receiver skips the existing rows. If its saved offset is later lost, it is sent all rows. Each such
+// resend must use new message IDs, or the receiver would drop unchanged rows as duplicates.
 func TestMissingOffset(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'old',2)")
 	m.startAtEnd = map[Pair]bool{shopApp: true}
@@ -42,8 +42,9 @@ func TestMissingOffset(t *testing.T) {
 	}
 }
 
-// Two receivers at one endpoint get distinct message IDs. After an upgrade, the older version's IDs are kept
-// in two cases: for events that the older version may already have sent, and if there is only one receiver.
+// Two receivers at one endpoint get distinct message IDs. Older lsnode versions gave them the same IDs. After
+// an upgrade, events that the older version may already have sent keep their old IDs. A sole receiver also
+// keeps the old ID format.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string

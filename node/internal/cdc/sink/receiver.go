@@ -17,15 +17,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// Receiver is the configuration of one sink.
+// Receiver is the configuration of one sink: a webhook or NATS stream to which row changes are sent.
 type Receiver struct {
 	Name string // identifies the receiver's offsets in the cluster state
 
 	url       *url.URL
 	databases []string // database name patterns; empty means every database with a change log
 	selection selection
-	// start is set by the option from=start. The receiver then gets the existing rows when it is new, and when
-	// tables are added to its selection.
+	// start is set by the option from=start. A new receiver then gets the rows that already exist, not just
+	// later changes. It also gets the existing rows of each table that is later added to its options.
 	start  bool
 	secret string // webhook signing secrets, or the path of a file that holds them
 	login  stream.Login

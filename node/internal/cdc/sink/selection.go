@@ -14,21 +14,23 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// selection specifies the tables and columns that a receiver gets. All names are in lower case (see
-// [rows.Fold]).
+// selection specifies the tables and columns that a receiver gets. ASCII letters in the names are converted to
+// lower case, because SQLite ignores their case.
 type selection struct {
 	tables   []string // empty means all tables
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	// Exclusions whose table or column must exist for delivery to proceed. Offsets do not record them.
+	// required lists the excluded tables and columns that must exist in the database. If one is missing, it may
+	// have been renamed, so delivery pauses to avoid revealing its values. [selection.String] omits this list.
 	required []exclusion
 }
 
 const (
 	// anyTable is the table name that excludes a column from every table.
 	anyTable = "*"
-	// maxSelectionLen limits the length in bytes of an encoded selection. A longer one is stored as a digest.
+	// maxSelectionLen limits the length in bytes of a receiver's encoded table and column options, which are
+	// stored in the cluster state. A longer encoding is replaced by its digest.
 	maxSelectionLen = 400
 )
 
@@ -43,8 +45,9 @@ func (s selection) excludes(table, column string) bool {
 	return slices.Contains(s.columns, columnKey(table, column)) || slices.Contains(s.columns, columnKey(anyTable, column))
 }
 
-// String encodes the selection for an offset. It is empty if everything is selected, and only a digest if
-// the names are too long.
+// String encodes the selected and excluded names, which are saved with the receiver's progress in the cluster
+// state. The result is empty if everything is selected. If the encoding exceeds maxSelectionLen, String returns
+// a digest instead.
 func (s selection) String() string {
 	sorted := func(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 	text := url.Values{"t": sorted(s.tables), "x": sorted(s.excluded), "c": sorted(s.columns)}.Encode()
@@ -113,7 +116,7 @@ func (s selection) redact(e changelog.Event) ([]byte, error) {
 	return slices.Clone(debezium.WithoutColumns(e.Data, func(column string) bool { return s.excludes(table, column) })), nil
 }
 
-// tableChange is the element of a schema event's "tableChanges".
+// tableChange is one element of the "tableChanges" array in a schema event.
 type tableChange struct {
 	Type string `json:"type"`
 	ID   string `json:"id"`

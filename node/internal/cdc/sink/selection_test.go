@@ -35,8 +35,9 @@ func TestAddedSince(t *testing.T) {
 	}
 }
 
-// Excluded values do not reach the receiver in a snapshot, in a change, or after the column is renamed.
-// Once the exclusions are removed, the values are backfilled without a new begin event.
+// Excluded values do not reach the receiver in a snapshot, in a change, or after the column is renamed. Once
+// the exclusions are removed, the receiver gets the missing values. It gets no second begin event, which would
+// make it discard its data.
 func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"
@@ -67,8 +68,8 @@ func TestExcludedKeyBlocksDelivery(t *testing.T) {
 	}
 }
 
-// A receiver gets all rows of a table when the table is added to its selection, and again on each backfill
-// request. A requested backfill survives a change of primary.
+// A receiver gets all rows of a table when the table is added to its options, and again on each call to
+// Backfill. A requested backfill survives a change of primary.
 func TestBackfill(t *testing.T) {
 	_, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'order',2); INSERT INTO loose VALUES('added')")
 	receiver += "&from=start&table=orders"

@@ -39,14 +39,14 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch in which this node is primary
-	// StartAtEnd holds the pairs that may skip the existing rows, because the receiver was configured after the
-	// database existed. Any other pair without a saved offset gets a begin event and all rows. The Sender
-	// modifies the map.
+	// StartAtEnd marks each receiver that was just added for a database that already existed. Such a receiver
+	// gets only new changes of that database, unless it has the option from=start. Any other receiver without a
+	// saved offset first gets all existing rows. The Sender modifies the map.
 	StartAtEnd map[Pair]bool
 }
 
-// Sender delivers row changes to all receivers during one term of this node as primary. Call [Sender.Run]
-// at most once.
+// Sender delivers row changes to a fixed set of receivers while this node is primary. Each term needs a new
+// Sender. Call [Sender.Run] at most once.
 type Sender struct {
 	cfg    Config
 	saveMu sync.Mutex // serializes saves, so that an older offset never overwrites a newer one
@@ -58,7 +58,7 @@ type Sender struct {
 	since time.Time          // when saves started failing; guarded by mu
 }
 
-// target is the state of a receiver that all its deliveries share.
+// target holds a receiver's state that is shared by all the databases whose changes it receives.
 type target struct {
 	*Receiver
 	publisher
@@ -68,8 +68,8 @@ type target struct {
 }
 
 const (
-	// saveInterval is how often offsets are saved. If the node dies, the events acknowledged since the last
-	// save are sent again.
+	// saveInterval is how often the receivers' offsets are saved in the cluster state. If the node dies, the
+	// events acknowledged since the last save are sent again.
 	saveInterval = time.Second
 	// maxOffsetsPerSave limits the number of offsets in one save.
 	maxOffsetsPerSave = 1000
@@ -108,7 +108,8 @@ func (s *Sender) Run(ctx context.Context) {
 	_ = s.saveOffsets(last) // on failure the next primary merely resends a few events
 }
 
-// syncDeliveries starts deliveries for new change logs and stops those whose change log is gone.
+// syncDeliveries starts sending each new change log to the receivers that subscribe to it. It also stops the
+// deliveries whose change log is gone.
 func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 	lists := s.cfg.Node.Databases()
 	s.mu.Lock()
@@ -128,8 +129,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// Existing rows may be skipped only once. If the database is unregistered and registered again, the
-			// receiver must get all its rows.
+			// A new receiver may skip a database's existing rows only the first time its delivery starts. If
+			// the database is later unregistered and registered again, the receiver must get all rows.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -137,7 +138,7 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 	}
 }
 
-// resumeFacts collects the facts that decide where the delivery for pair starts.
+// resumeFacts collects the inputs that decide from which offset the pair's database is sent to its receiver.
 func (s *Sender) resumeFacts(pair Pair) resumeFacts {
 	saved := func(receiver string) offset { return parseOffset(s.cfg.Node.Offset(Pair{receiver, pair.Database})) }
 	return resumeFacts{saved: saved(pair.Receiver), startAtEnd: s.cfg.StartAtEnd[pair], epoch: s.cfg.Epoch, tag: newTag(),
@@ -151,9 +152,9 @@ func (s *Sender) saveOffsets(ctx context.Context) error {
 	return s.saveOffsetsUnless(ctx, func() bool { return false })
 }
 
-// saveOffsetsUnless stores changed offsets in the cluster state, unless the saved callback returns true. It
-// calls the callback after any concurrent save has finished, because that save may already have stored the
-// caller's offset.
+// saveOffsetsUnless stores changed offsets in the cluster state. It first waits for any concurrent save, which
+// may already store the caller's offset. It then calls the callback, and does nothing if the callback returns
+// true.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
@@ -189,7 +190,7 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 // Status describes the delivery of one database's changes to one receiver.
 type Status struct {
 	Receiver string
-	URL      string // without the parts that may be secret
+	URL      string // the receiver's address, without the parts that may be secret
 	Offset   string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
 	Err      error
 	Since    time.Time // when the failures started, if Err is set

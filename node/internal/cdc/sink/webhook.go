@@ -41,8 +41,8 @@ func newWebhook(r *Receiver) *webhook {
 }
 
 // requestBody returns the JSON body for messages. It copies the events verbatim, because json.Marshal would
-// escape HTML and could make them six times larger than the size limits assume. The timestamp is the commit
-// time of the last event. For begin and complete events, it is the time at which the event was read.
+// escape HTML and could make them six times larger than the size limits assume. The body's timestamp is the
+// commit time of the last event. If that event has no commit time, the time at which it was read is used.
 func requestBody(messages []message) []byte {
 	last := &messages[len(messages)-1]
 	when := last.read.Truncate(time.Millisecond)
@@ -110,7 +110,7 @@ func (w *webhook) post(ctx context.Context, keys [][]byte, id string, body []byt
 	if err != nil {
 		return withoutURL(err)
 	}
-	// The body is only read, so a Close error is irrelevant.
+	// The response body is not written to, so the error from Close can be ignored.
 	defer response.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(response.Body, 64<<10)) // drain the body so that the connection can be reused
 	return responseError(response, time.Now())

@@ -62,8 +62,9 @@ func TestWebhook(t *testing.T) {
 	}
 }
 
-// TestDeathAfterAllRows kills a node right after it has sent, or tried to send, the complete event. The
-// next primary must not resend any row, or any change under a different ID.
+// TestDeathAfterAllRows checks that a failover right after the initial snapshot causes no duplicates. The
+// primary dies after it has sent, or tried to send, the "complete" event that ends the snapshot. The next
+// primary must not repeat the snapshot's rows. If it resends a change, it must use the same ID.
 func TestDeathAfterAllRows(t *testing.T) {
 	for _, delivered := range []bool{true, false} {
 		w := cdctest.New(t)
@@ -104,8 +105,8 @@ func TestDeathAfterAllRows(t *testing.T) {
 	}
 }
 
-// TestAwayForLong checks that a receiver that falls behind the start of the change log gets a begin event
-// and all rows.
+// TestAwayForLong checks that a receiver is reset and sent all rows again if the change log no longer reaches
+// back to its offset.
 func TestAwayForLong(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
