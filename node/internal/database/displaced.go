@@ -36,7 +36,9 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	case reconcile.Capture: // This node is the only voter, so it stays primary. Each path below returns an error, because Run reacts to the error by reopening the file and retrying.
+	// In this case the node is the only voter, so it stays primary. It still returns an error, because Run
+	// reacts to the error by reopening the file and retrying.
+	case reconcile.Capture:
 		if rewritten {
 			d.MarkOverwritten(ctx)
 			return reason
