@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// TestStoppedFeed checks that a client's stream ends with errUnregistered if the database is unregistered,
-// and with context.Canceled if the node stops. The difference matters because the API reports only the first
-// to the client as an error.
+// TestStoppedFeed checks that a client's stream ends with errUnregistered if the database is unregistered, and
+// with context.Canceled if the node stops. The difference matters because the API sends errUnregistered to the
+// client as an error event, but ends a canceled stream silently.
 func TestStoppedFeed(t *testing.T) {
 	for _, cause := range []error{errUnregistered, context.Canceled} {
 		ctx, stop := context.WithCancelCause(t.Context())

@@ -18,15 +18,16 @@ const methodSinks = "changes.sinks"
 // The query is repeated because the primary can reload its configuration at any time.
 const primaryCheckInterval = 3 * time.Second
 
-// sinksResponse is the response to [methodSinks].
+// sinksResponse is the primary's change data capture configuration, as it is sent to a follower that calls
+// [methodSinks].
 type sinksResponse struct {
 	Changes []string `json:"changes"` // name patterns of the databases that have a change log
 	// Database name patterns by sink name. An empty list means all databases.
 	Sinks map[string][]string `json:"sinks"`
 }
 
-// missing returns the setting that the responding node would need in order to deliver db to the named sink.
-// It returns "" if nothing is missing.
+// missing returns the setting that the responding node would need in order to deliver the row changes of db to
+// the named sink. It returns "" if nothing is missing.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -55,15 +56,17 @@ func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
 // does not know of them.
 type primaryCheck struct {
 	mu sync.Mutex
-	// Epoch of the primary that responded, or 0 before the first response; guarded by mu.
+	// Epoch of the primary that was checked last, or 0 before the first check; guarded by mu.
 	epoch    uint64
-	name     string                  // name of the primary; guarded by mu
-	response sinksResponse           // guarded by mu
-	since    map[sink.Pair]time.Time // When each sink and database pair was first found to be undelivered; guarded by mu.
+	name     string        // name of the primary; guarded by mu
+	response sinksResponse // guarded by mu
+	// since records, by sink and database, when this node first noticed that the primary is not configured to
+	// deliver the changes. Guarded by mu.
+	since map[sink.Pair]time.Time
 }
 
-// problem returns an error if the primary of the given epoch is known not to deliver db to the named sink.
-// It also returns the time at which that was first noticed.
+// problem returns an error if the primary of the given epoch is known to lack a setting for sending the row
+// changes of db to the named sink. It also returns the time at which this node first noticed that.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -76,8 +79,9 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 		c.name, c.response.missing(receiver, db))
 }
 
-// record stores the primary's response. pairs lists the deliveries that this node's configuration asks for.
-// record reports whether it has newly found that the primary lacks one of them.
+// record stores the primary's sink configuration and compares it with this node's. Each element of pairs names
+// a sink and a database whose changes this node would send to that sink. The result is true if the primary
+// omits a pair that was not missing in the previous call.
 func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

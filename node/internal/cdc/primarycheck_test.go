@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// A follower reports which setting the primary lacks to deliver to a sink. The report does not carry over
-// to the next primary.
+// If the primary is not configured for one of a follower's sinks, the follower reports the missing setting. The
+// report does not carry over to the next primary.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

@@ -13,7 +13,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// cluster stands in for the replicated state. It maps each database to its record.
+// cluster stands in for the replicated state. It maps each database name to its encoded archive progress.
 type cluster map[string]json.RawMessage
 
 func (c cluster) reports(urls ...string) *Reports {
@@ -39,8 +39,9 @@ func (c cluster) want(t *testing.T, what string, urls []string, want ...walstrea
 	}
 }
 
-// Destinations can be added, removed and reordered across restarts. Each keeps its own report, and earlier
-// versions read the first one's.
+// Each archive destination keeps its own progress report when destinations are added, removed or reordered
+// across restarts. Earlier lsnode versions support only one destination, and they can still read the first
+// destination's report.
 func TestReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		released, err := upTo(7).Encode()

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Metrics returns the handler for GET /metrics. The metric names differ from those of a cluster node.
-// Alerting rules written for nodes would otherwise fire, because they may expect a guard process or a nearby
-// primary.
+// Metrics returns the handler for GET /metrics. The replica's metrics are named lsnode_copy_*, unlike those of
+// a cluster node. With the same names, alerting rules written for nodes could fire, because a standby has no
+// guard process and no nearby primary.
 func (s *Standby) Metrics() http.Handler {
 	registry := prometheus.NewRegistry()
 	labels := prometheus.Labels{"database": s.database}

@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/metrics"
 )
 
-// The read-only endpoints respond even before the replica exists, and requests that would change a cluster
-// are rejected.
+// A standby's status endpoints respond even before its replica exists. Requests that would change a cluster are
+// rejected.
 func TestAnswers(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {
@@ -56,7 +56,7 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// Run returns an error if the archive denies access.
+// Run returns an error if no replica exists yet and the archive denies access.
 func TestRunEnds(t *testing.T) {
 	f := livecopy.New(livecopy.Config{Path: filepath.Join(t.TempDir(), "app.db"), Places: []livecopy.Place{
 		{URL: "memory", Open: func(context.Context) (*restore.Source, error) {

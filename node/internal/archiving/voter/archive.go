@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Archive lets the cluster use the archive's first destination as a third voter beside two hosts. It
-// implements [cluster.Archive].
+// Archive lets a cluster of two hosts use the archive's first destination as its third voter. It implements
+// [cluster.Archive].
 type Archive struct {
 	Config *config.Config
 
@@ -39,15 +39,15 @@ func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Start unblocks requests to the store. It is called once the node's components exist, because the requests
-// are counted in the node's metrics.
+// Start supplies the node's components and unblocks requests to the object store. Requests wait for Start
+// because one of those components counts them for the node's metrics.
 func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
 }
 
-// rawStore returns the store of the first destination, and opens it on first use. The store does not apply
-// the archive's encryption, because the voter encrypts its own objects.
+// rawStore returns the object store of the archive's first destination, and opens it on first use. The store
+// does not apply the archive's encryption, because this node encrypts the voter's objects with a separate key.
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -88,8 +88,9 @@ func (v *Archive) Open(ctx context.Context) (archivevoter.Store, error) {
 	return voterlog.Register{Store: st}, nil
 }
 
-// Ready returns nil if the archive can become a voter: this node is primary, every logged database is in
-// the archive, and the store supports conditional writes. It implements [cluster.Archive].
+// Ready returns nil if the archive can become a voter. This node must be primary, the archive must have every
+// database that is in this node's log, and the object store must support conditional writes. Ready implements
+// [cluster.Archive].
 func (v *Archive) Ready() error {
 	if err := config.MayVote(v.Config.Archive); err != nil {
 		return err

@@ -15,8 +15,7 @@ import (
 )
 
 // errNotOpen means that the primary has not opened a database yet, or does not yet know how much of it is
-// archived. The full database is not sent to the voter in that state, because the archive may already have
-// it.
+// archived. The archive may already have the database, so the primary postpones uploading a full copy.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

@@ -33,8 +33,9 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 	}
 }
 
-// Status describes the archive voter as this node sees it. It returns nil if there is nothing to report:
-// either no archive is configured, or voting is neither active, nor requested, nor possible in this cluster.
+// Status describes the archive's role as third voter, as this node sees it. It returns a status if the archive
+// votes, is requested to vote, or could give a two-node cluster its third vote. Otherwise, or if no archive is
+// configured, it returns nil.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
@@ -95,7 +96,8 @@ func votingStatus(vote cluster.ArchiveVote, bothAlive bool) *api.ArchiveVote {
 // unreachableAfter is how long the archive voter may fail to respond before it is reported as unreachable.
 const unreachableAfter = 5 * time.Second
 
-// archivingState returns the state of the first destination, which is the one that votes.
+// archivingState returns the state of the archive's first destination. Only that destination can serve as the
+// cluster's third voter.
 func archivingState(a api.Archive) api.ArchiveState {
 	if len(a.Places) > 0 {
 		return a.Places[0].State

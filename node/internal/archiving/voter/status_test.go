@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// The status reports that one host may fail only if the other host and the archive would still form a
-// quorum.
+// The status says that the cluster can survive the loss of one host only while both hosts are alive and the
+// archive, as third voter, is reachable.
 func TestVoting(t *testing.T) {
 	for name, c := range map[string]struct {
 		vote cluster.ArchiveVote

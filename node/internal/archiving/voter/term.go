@@ -16,8 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position up to which the first destination has a database, according to this
-// term's archiver. It returns zero if this node's log does not continue from that position.
+// archivedPosition returns a database's newest position in the archive's first destination, according to this
+// term's archiver. It returns zero if there is no archiver, or if this node's log does not contain that
+// position.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -30,14 +31,16 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart returns the position after which the archive voter should hold a database's transactions. That is
-// normally the archived position. If another host is at an earlier position that is still in the log,
-// tailStart returns the host's position, so that a host that was briefly down can catch up from the voter.
+// tailStart chooses which of a database's commits to store in the archive voter (the object store that casts
+// the third vote): those after the returned position. Normally that is the last archived position. If another
+// host is further behind and the log still has its position, tailStart returns that position instead. A host
+// that was briefly down can then catch up from the voter.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// A new primary logs an epoch record, which changes the epoch but not the TXID. The archive does not store
-	// epoch records, so the voter must. Move the start back to before any such records at this TXID.
+	// A new primary logs an epoch record, which changes the epoch but not the TXID. The archive's segments omit
+	// such records, so they must be stored with the unarchived commits. Move the result back to before any
+	// epoch records at this TXID.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -64,9 +67,11 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	listed  []string          // the voter's objects as listed by the last sweep; guarded by mu
+	// listed holds the keys of the archive voter's objects that the last cleanup found. The next cleanup may
+	// delete only these objects. Guarded by mu.
+	listed []string
 
-	raceChecked bool  // checkConditionalWrites has a conclusive result
+	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
 	raceErr     error // the cached result of checkConditionalWrites; meaningful only if raceChecked is set
 }
 
@@ -91,8 +96,9 @@ func (h *termState) checkConditionalWrites() error {
 // raceCheckTimeout limits one call to checkConditionalWrites.
 const raceCheckTimeout = 30 * time.Second
 
-// currentBuilder returns the Builder that prepares commits for the archive voter. It creates a new one if
-// the voter's ID has changed.
+// currentBuilder returns the Builder that prepares commits for storage in the archive voter (the object store
+// that casts the third vote). It creates a Builder on first use, and again if the cluster has replaced the
+// voter.
 func (h *termState) currentBuilder() *voterlog.Builder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -114,7 +120,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// Publish writes through the archive's encryption, whereas Put above bypasses it.
+		// Publish stores the key with which a restore decrypts the unarchived commits. The key is secret, so
+		// Publish uses a store that applies the archive's encryption, if there is any.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -144,17 +151,18 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	return h.currentBuilder().Held(old)
 }
 
-// sweepInterval is the minimum time between two sweeps for unreferenced objects.
+// sweepInterval is the minimum time between two cleanups of an archive voter's unreferenced objects.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes the archive voter's unreferenced objects in the background, at most once per sweepInterval.
-// Its argument is the current content of the voter's record.
+// sweep deletes, in the background, uploaded commits that the archive voter (the object store that casts the
+// third vote) no longer needs. It runs at most once per sweepInterval for a given voter. The argument lists the
+// commits that the voter stores now.
 //
-// It deletes only objects that the previous sweep listed, because a running restore may still need objects
-// from a slightly older record.
+// An object is deleted only if the previous sweep already saw it. Recent uploads therefore stay available to a
+// running restore.
 //
-// That delay also protects the uploads of a later primary. If such a primary had uploaded anything before the
-// previous sweep, this node's term would have ended by now, and this sweep would not run.
+// That delay also protects the uploads of a later primary. This node's term ends soon after another primary
+// takes over, so it cannot sweep twice after those uploads.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -185,17 +193,18 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until commits need the archive voter to reach a quorum, and the voter can accept a
-// write.
+// awaitWritable blocks until the primary needs the archive's vote for a quorum and the object store is ready
+// for another write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable makes the archive voter hold the transactions up to the given positions. It writes them to
-// the voter's record, and calls onDurable with the positions that the record then holds. It is the archive's
-// counterpart of a [quorum.RequestFunc] call to a host. The caller must call [termState.awaitWritable] first.
+// requestDurable stores the commits up to the given positions in the archive voter (the object store that casts
+// the third vote). It then calls onDurable with the positions that the voter has, which may be earlier than
+// requested. It does for the archive what a [quorum.RequestFunc] does for a host. The caller must call
+// [termState.awaitWritable] first.
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -223,11 +232,13 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare concurrently builds, for each named database, the transactions that the archive voter is to hold.
+// prepare gets the named databases' new commits ready for storage in the archive voter (the object store that
+// casts the third vote). It handles the databases concurrently, and uploads large commits as separate objects.
 // It returns an error for each database that is not ready.
 //
-// Once one database is ready, prepare waits only batchDelay for the rest, so that a slow upload does not
-// delay the others. That upload continues in the background, and a later call uses its result.
+// Once one database is ready, prepare waits at most batchDelay for the rest, so that a slow upload does not
+// delay the other databases. Unfinished uploads continue in the background, and a later call uses their
+// results.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string
@@ -264,19 +275,19 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 	return notReady
 }
 
-// batchDelay is how long prepare waits for more databases after the first is ready, so that one write to
-// the archive voter covers them all.
+// batchDelay is how long prepare waits for the remaining databases once the first database's commits are ready
+// to store. The wait lets one write to the object store cover several databases.
 const batchDelay = 20 * time.Millisecond
 
 var errSlow = errors.New("the upload to the archive voter is still in progress")
 
-// slowDiskTimeout is how long a responsive peer may take to make a commit durable before the archive voter
-// is used instead.
+// slowDiskTimeout is how long the primary waits for a responsive peer to get a commit on disk. After that, the
+// primary uses the archive's vote to reach a quorum without that peer.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up the state for a new term and returns two functions for the term's [quorum.Barrier]. The
-// first sends a request to any voter, whether a host or the archive. The second blocks until a voter can
-// accept a request.
+// BeginTerm sets up the state for a new term as primary, and returns two functions for the term's
+// [quorum.Barrier]. The first asks a voter, whether a host or the archive, to make commits durable. The second
+// blocks until a voter can accept such a request. It never blocks for a host.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

@@ -27,59 +27,64 @@ type Log interface {
 // Config configures a [Builder].
 type Config struct {
 	Log Log
-	// Put durably writes an object that the voter's record will reference.
+	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns the position after which the voter must hold a database's transactions. The archive has
-	// everything up to it, on this term's timeline. From returns zero if this host's log does not continue from
-	// any archived position.
+	// From returns the position after which the Builder starts collecting a database's commits. The archive has
+	// every commit up to that position, in the current primary's history. From returns zero if this host's log
+	// does not continue from any archived position.
 	From func(db string) walstream.Position
 	// Snapshot returns the full database as one transaction that writes every page. It returns only once this
 	// host's log has the snapshot's position on disk. The Builder calls done after reading the pages.
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position up to which the archive is known to have a database.
 	Archived func(db string) walstream.Position
-	// Publish stores reader, the decryption key for the voter's transactions, in the object named key. It must
-	// apply the archive's own encryption, so that only readers of the archive can read that object.
+	// Publish stores a secret that a restore needs to decrypt the unarchived commits. The key argument is the
+	// object's name, and the reader argument is the secret. Publish must apply the archive's own encryption, so
+	// that only readers of the archive can read the secret.
 	Publish func(ctx context.Context, key string, reader []byte) error
-	ID      string // the voter's ID
-	Key     []byte // the voter's encryption key
+	ID      string // the archive voter's ID
+	Key     []byte // the archive voter's encryption key
 }
 
-// Size limits for the voter's record and its objects.
+// Size limits for the log records that are stored in the archive voter (the object store that casts the third
+// vote).
 const (
-	// maxInline is the size in bytes of the largest part (a chunk of log records) that is stored directly in
-	// the voter's record. Larger parts become separate objects.
+	// maxInline is the size in bytes of the largest chunk of log records that is embedded in the archive
+	// voter's state object. Larger chunks become separate objects.
 	maxInline = 32 << 10
-	// A part (a chunk of log records) of up to alwaysInline bytes is stored in the voter's record even if
-	// maxTotalInline is reached, because a separate object would cost more.
+	// A chunk of log records of up to alwaysInline bytes is always embedded in the archive voter's state
+	// object, even if the total limit for embedded chunks is reached. A separate object would cost more.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the bytes of log records, across all databases, that are stored directly in the
-	// voter's record. Parts up to alwaysInline may exceed it.
+	// maxTotalInline limits the bytes of log records, across all databases, that are embedded in the archive
+	// voter's state object. Small chunks, of up to alwaysInline bytes each, are embedded even beyond this
+	// limit.
 	maxTotalInline = 256 << 10
-	maxPart        = 4 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
-	// If the voter holds more than maxRetainedParts parts (chunks of log records) for a database, the oldest
-	// ones that the archive already has are dropped.
+	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
+	maxPart = 4 << 20
+	// maxRetainedParts limits how many chunks of a database's log are retained in the object store. Beyond this
+	// number the oldest chunks are dropped, but only once their commits are archived.
 	maxRetainedParts = 100
-	// maxRetainedBytes is like maxRetainedParts, for the total size of a database's uploaded parts.
+	// maxRetainedBytes limits the total size of a database's uploaded chunks of log records. Beyond this size
+	// the oldest chunks are dropped, but only once their commits are archived.
 	maxRetainedBytes = 64 << 20
 )
 
-// Builder builds, for one term, the tails (the unarchived log records of each database) that the archive
-// voter holds. It is safe for concurrent use.
+// Builder prepares each database's recent log records for storage in the archive voter (the object store that
+// casts the third vote). A Builder serves one term of a primary. It is safe for concurrent use.
 type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// tails holds, by database, the log records that are ready for the voter to hold. Any objects that they
-	// reference are completely uploaded. Guarded by mu.
+	// tails holds, by database, the log records that Prepare has collected. Any objects that they reference are
+	// completely uploaded. Guarded by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishMu sync.Mutex
-	// restoreKeyObject names the object that holds the key with which restores decrypt the voter's data. It is
-	// empty until that object is written. Guarded by publishMu.
+	// restoreKeyObject is the name of an object that contains a decryption key. A restore needs that key to
+	// read the unarchived commits. The name is empty until the object is written. Guarded by publishMu.
 	restoreKeyObject string
 }
 
@@ -92,10 +97,12 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID of the archive voter that m works for.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare extends a database's tail (the log records for the voter to hold) to the durable end of this
-// host's log, uploading objects as needed. The held argument is the tail that the voter's record has now.
-// Canceling the term context aborts the work. Canceling ctx only aborts the wait for a concurrent Prepare
-// of the same database.
+// Prepare collects a database's log records, up to the durable end of this host's log, for storage in the
+// archive voter (the object store that casts the third vote). It uploads large chunks as separate objects. The
+// held argument lists the records that the voter stores now.
+//
+// Canceling the term context aborts the work. Canceling ctx only aborts the wait for a concurrent Prepare of
+// the same database.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -117,7 +124,7 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 	parts, err := m.buildParts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
-		delete(m.tails, db) // the next call starts over from the voter's record or the archive
+		delete(m.tails, db) // the next Prepare starts over from the commits that are already stored or archived
 		m.mu.Unlock()
 		return fmt.Errorf("store commits of %s in the archive voter: %w", db, err)
 	}
@@ -148,10 +155,10 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the tail (the log records for the voter to hold) that Prepare starts from. To avoid
-// uploading anything twice, it reuses held, the voter's current tail, if two conditions are met. This host's
-// log must continue from the end of held, and every unarchived object in held must have a copy that a restore
-// can decrypt. Otherwise it returns an empty tail that starts at [Config.From].
+// initialTail returns the log records that Prepare starts from. To avoid uploading anything twice, it reuses
+// the records that are already stored (the held argument) if two conditions are met. This host's log must
+// continue from their end, and each of their unarchived objects must have a copy that a restore can decrypt.
+// Otherwise initialTail returns an empty list that starts at [Config.From].
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -162,8 +169,9 @@ func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Ta
 	return archivevoter.Tail{Archived: m.cfg.From(db)}
 }
 
-// trim limits the size of t, the log records that the voter holds for a database. While t exceeds
-// maxRetainedParts or maxRetainedBytes, trim drops its oldest part, provided that the archive already has it.
+// trim limits the size of t, a database's list of log record chunks. While t exceeds maxRetainedParts or
+// maxRetainedBytes, trim drops the oldest chunk, provided that its commits are archived. It never drops only
+// some of a transaction's chunks.
 func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
@@ -173,8 +181,9 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// A large transaction spans several parts that all have the same end position (To). Once its first part is
-	// dropped, the last condition drops its remaining parts too.
+	// A large transaction spans several parts (chunks of log records) with the same end position, To. Dropping
+	// one part sets t.Archived to that position. Comparing To with t.Archived therefore drops the rest of the
+	// transaction.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -183,8 +192,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inlineBytes returns the total size of the log records that are stored directly in the voter's record,
-// across all databases.
+// inlineBytes returns the total size of the prepared log records that are embedded in the archive voter's state
+// object instead of being uploaded separately. It counts all databases.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -196,15 +205,15 @@ func (m *Builder) inlineBytes() (n int) {
 	return n
 }
 
-// buildParts splits the log's durable records after the given position into parts. It uploads the parts
-// that are too large to be stored in the voter's record.
+// buildParts reads the durable log records that follow the given position and splits them into chunks (parts).
+// It uploads large chunks as separate objects. A small last chunk may carry its data inline instead.
 func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
 		return nil, nil
 	}
 	var buf []byte
-	finished := 0 // number of parts whose To is set
+	finished := 0 // number of chunks in parts whose end position (To) is set
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
 			return nil, err
@@ -224,7 +233,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		if !record.Last {
 			continue
 		}
-		for ; finished < len(parts); finished++ { // a part cut inside a transaction gets that transaction's end position
+		// A chunk of log records that was cut inside a transaction gets that transaction's end position.
+		for ; finished < len(parts); finished++ {
 			parts[finished].To = record.Post
 		}
 		if after = record.Post; after.Compare(goal) >= 0 {
@@ -244,9 +254,9 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 	return append(parts, last), nil
 }
 
-// uploadPart writes log records to two objects. One is encrypted with the voter's key, for cluster members.
-// The other is encrypted with a derived key that is stored in the archive, so that a restore can read it
-// without the cluster.
+// uploadPart writes the same log records to two objects. The first is for cluster members and is encrypted with
+// the archive voter's key. The second is encrypted with a derived key that is stored in the archive, so that a
+// restore can read it without the cluster.
 func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -265,8 +275,9 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held returns each database's log records to store in the voter's record, given old, the record's current
-// content. It keeps a database's old entry if the prepared one ends earlier. Held does not wait for I/O.
+// Held returns, by database, the commits to store in the archive voter (the object store that casts the third
+// vote). The old argument lists the commits stored there now. For each database, the result of
+// [Builder.Prepare] replaces the old entry unless the old entry ends later. Held does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -281,9 +292,9 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 }
 
 // Unneeded returns those of the given object keys that can be deleted. It keeps:
-//   - objects that held or the Builder's own tails reference
-//   - the object with the restore key
-//   - objects that hold the overflow of a large voter record
+//   - objects referenced by the held argument or by the commits that the Builder has prepared
+//   - the object with the decryption key for restores
+//   - objects that contain pieces of an oversized voter state
 //   - all objects of a database whose Prepare is in progress
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
@@ -300,8 +311,8 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether the voter's data in held includes every given position. For each database, the held
-// log records must end in the position's epoch, at the same or a later TXID.
+// Covers reports whether the stored commits (the held argument) reach every given position. Each database's
+// commits must end in the position's epoch, at the same or a later TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

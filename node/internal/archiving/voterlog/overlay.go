@@ -17,13 +17,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Overlay wraps an archive's store and presents the transactions that the archive voter holds as additional
-// archive segments, which are never uploaded. It is safe for concurrent use.
+// Overlay wraps an archive's store so that a restore also sees commits that are not archived yet. Those commits
+// come from the archive voter (the object store that casts the third vote). They appear as additional archive
+// segments, which exist only locally. Overlay is safe for concurrent use.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// Key prefix of the epoch directory that the Overlay simulates if the archive lacks the database; otherwise
-	// "".
+	// If the archive lacks the database, the Overlay simulates a directory for the database's segments, and
+	// virtualDir is that directory's key prefix. Otherwise it is "".
 	virtualDir string
 }
 
@@ -31,12 +32,12 @@ var _ store.Store = (*Overlay)(nil)
 
 type segment struct {
 	store.Object
-	file *ltxfile.File // unnamed temporary file, which lives as long as the Overlay
+	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail builds archive segments from the voter's transactions after the given position. A segment ends
-// wherever one of the voter's stored parts ends, so that each acknowledged sync is a restore point. If the
-// position is zero, the archive lacks the database and the first segment is a snapshot.
+// addTail builds local archive segments from the source's commits after the given position. The source stores
+// its commits in chunks. A segment ends at each chunk's last commit, so that each acknowledged sync is a
+// restore point. If the position is zero, the archive lacks the database and the first segment is a snapshot.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -48,7 +49,7 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 	}
 	c := ltxfile.NewCollector(dir)
 	defer func() { err = errors.Join(err, c.Close()) }()
-	from, next := at, at // start of the current segment and of the next transaction
+	from, next := at, at // start positions of the current segment and of the next transaction
 	for r, err := range source.records(ctx) {
 		if err != nil {
 			return err
@@ -56,7 +57,9 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
 			continue
 		}
-		if r.Pre.IsZero() { // A zero Pre marks a transaction with the full database, which can follow any state.
+		// A zero Pre (the position before the transaction) marks a full copy of the database, which can follow
+		// any state.
+		if r.Pre.IsZero() {
 			r.Pre = next
 		}
 		if r.Pre.TXID != next.TXID || r.Pre.Checksum != next.Checksum || r.PageSize != manifest.PageSize {
@@ -108,8 +111,9 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns the manifest of the epoch directory that receives the segments. If the archive lacks the
-// database, it adds a virtual directory and manifest.
+// manifest returns the manifest of the archive's newest epoch directory, to which the Overlay adds its local
+// segments. If the given position is zero, the archive lacks the database. The Overlay then simulates a
+// directory and its manifest.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
@@ -174,8 +178,9 @@ func (s *Overlay) Stat(ctx context.Context, key string) (store.Object, error) {
 	return s.Store.Stat(ctx, key)
 }
 
-// List implements [store.Store]. If a key exists both as a virtual segment and in the underlying store,
-// where it was archived later, List returns the virtual segment, as [Overlay.Get] does.
+// List implements [store.Store]. It merges the Overlay's local segments into the underlying store's listing. If
+// both have the same key, because the commits were archived in the meantime, List returns the local segment, as
+// [Overlay.Get] does.
 func (s *Overlay) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		var virtual []segment

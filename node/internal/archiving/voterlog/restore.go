@@ -16,16 +16,17 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Restorer makes the transactions held by the archive voter available to a restore.
+// Restorer lets a restore include commits that are not archived yet. A primary stores such commits in the
+// archive voter (the object store that casts the third vote) while the other host is down.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called when the voter's transactions are ignored because they do not continue from the archived
-	// state.
+	// Warn is called when unarchived commits are left out of a restore because they do not continue from the
+	// database's last archived commit.
 	Warn func(error)
 }
 
-// Places wraps each destination with [Restorer.Open], so that a restore of db also sees the transactions
-// that the destination holds as a voter.
+// Places wraps each archive destination with [Restorer.Open]. A restore of db then also sees the unarchived
+// commits that a primary stored there while the destination served as third voter.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -40,19 +41,19 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether an archive voter in st holds transactions of db that were not archived when the
-// voter received them.
+// Holds reports whether st contains commits of db that a primary stored while using st as third voter. Only
+// commits that were unarchived at that time count, but the archive may have received them since.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of st in which the voter's transactions of db beyond the end of the archive appear as
-// segments. It returns st itself if there are no such transactions, if they do not continue the archive, or
-// if the end of the archive cannot be determined.
+// Open returns a view of st in which the unarchived commits of db appear as additional archive segments. A
+// primary stores such commits in st while st serves as third voter. Open returns st itself if there are no such
+// commits, if they do not continue from the end of the archive, or if that end cannot be determined.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// Read the voter's transactions first and the archive's end second. In the other order, a commit could be
-	// archived and dropped from the voter between the two reads, and neither read would see it.
+	// Read the unarchived commits first and the archive's end second. In the other order, a commit could be
+	// archived and dropped from the unarchived list between the two reads, and neither read would see it.
 	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
@@ -86,16 +87,17 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	return s, nil
 }
 
-// errDiscontinuous means that the voter's transactions do not continue from the end of the archive.
+// errDiscontinuous means that the stored unarchived commits do not continue from the end of the archive.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases for which an archive voter at any destination holds
-// transactions for a restore. It skips destinations that cannot be opened.
+// Databases returns the sorted names of the databases that have unarchived commits at any of the archive
+// destinations. A primary stores such commits in a destination that serves as third voter. Destinations that
+// cannot be opened are skipped.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
 		if err != nil {
-			continue // try the other destinations; reading the archive reports this error
+			continue // one unavailable destination must not prevent a restore from the others
 		}
 		err = eachVoter(ctx, st, func(_ string, tails map[string][]byte) error {
 			names = slices.AppendSeq(names, maps.Keys(tails))
@@ -109,9 +111,9 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// newestTail returns the unarchived transactions of db that an archive voter in st holds, and that voter's
-// ID. It returns nil if there are none. If an old voter's record was not deleted, st has several, and the one
-// that ends last is used.
+// newestTail returns the unarchived commits of db from the archive voter (the third voter, whose state is
+// stored in st), and that voter's ID. It returns nil if there are none. The store may still contain the state
+// of former voters. In that case newestTail picks the voter whose commits end last.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
@@ -129,8 +131,8 @@ func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTa
 	return best, id, err
 }
 
-// eachVoter calls do for each archive voter's record in st. It passes the voter's ID and, by database, the
-// JSON encoding of the [restoreTail] that the record holds.
+// eachVoter calls the do callback for each archive voter (a third voter that consists only of stored objects)
+// in st. It passes the voter's ID and each database's unarchived commits, encoded as a JSON [restoreTail].
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {
@@ -154,12 +156,13 @@ func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map
 	return nil
 }
 
-// end returns the position at which the tail ends, without a checksum.
+// end returns the position of the last stored commit, without a checksum.
 func (o *restoreTail) end() walstream.Position {
 	return walstream.Position{Epoch: walstream.Epoch(o.Epoch), TXID: walstream.TXID(o.TXID)}
 }
 
-// source reads the restore key from st, decrypts the tail, and returns a [Source] for it.
+// source reads the decryption key from st, decrypts the unarchived commits in o, and returns a [Source] that
+// serves them.
 func (o *restoreTail) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
 	s := &Source{Database: db, Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return st.Get(ctx, key, 0, -1)

@@ -19,14 +19,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lonePrimary simulates a primary whose peer is down, with its log, the archive and the archive voter.
+// lonePrimary simulates the primary of a two-host cluster whose other host is down. It includes the primary's
+// log and the archive, whose object store also serves as third voter.
 type lonePrimary struct {
-	t        *testing.T
-	world    *archivetest.World
-	log      *txlog.Log
-	plain    *store.Memory
-	archive  store.Store    // the same store as plain, wrapped with the archive's encryption if there is any
-	archived walstream.TXID // last archived TXID; 0 if the log does not reach back to it
+	t       *testing.T
+	world   *archivetest.World
+	log     *txlog.Log
+	plain   *store.Memory
+	archive store.Store // the same store as plain, wrapped with the archive's encryption if there is any
+	// archived is the last archived TXID as reported to the Builder. It is 0 if the primary's log starts after
+	// the end of the archive.
+	archived walstream.TXID
 	voter    *archivevoter.Voter
 	key      []byte
 	held     archivevoter.Held
@@ -92,7 +95,8 @@ func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *
 	return l
 }
 
-// commit logs the generated transactions up to the given TXID, and writes them to the archive voter.
+// commit logs the generated transactions up to the given TXID, and stores them in the archive voter (the object
+// store that casts the third vote).
 func (l *lonePrimary) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
@@ -129,8 +133,8 @@ func (l *lonePrimary) commit(to walstream.TXID) {
 	}
 }
 
-// checkRestore restores target from the archive and the voter, and fails the test unless the result is the
-// database at the expected TXID. It returns the warnings.
+// checkRestore restores the database to target, using both archived and unarchived commits. It fails the test
+// unless the result is the database at the expected TXID. It returns the restore's warnings.
 func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
 	r := Restorer{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
@@ -150,8 +154,8 @@ func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (
 	return warned
 }
 
-// After all hosts are lost, a restore includes the commits held by the archive voter and needs only the
-// archive's own key.
+// After all hosts are lost, a restore includes the unarchived commits that the primary stored while the archive
+// served as third voter. The restore needs no secret from the cluster, only the key of an encrypted archive.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -181,8 +185,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// If the voter's transactions do not continue from the end of the archive, a restore ignores them and logs a
-// warning.
+// If the stored unarchived commits do not continue from the end of the archive, a restore ignores them and
+// reports a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

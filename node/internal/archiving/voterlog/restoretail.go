@@ -11,22 +11,23 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail holds a database's unarchived transactions in a form that anyone who can read the archive can
-// decrypt. It is stored as JSON in [archivevoter.Tail.Open]. This second copy is needed because a restore
-// cannot use the voter's own key, which is lost with the hosts and also decrypts the Raft state.
+// restoreTail holds a database's unarchived commits in a form that anyone who can read the archive can decrypt.
+// It is stored as JSON in [archivevoter.Tail.Open], next to the copy that cluster members read. A restore
+// cannot use the members' copy, because its key is lost if all hosts are lost. That key cannot be published
+// either, because it also decrypts the Raft state.
 type restoreTail struct {
-	// Epoch and TXID give the end of the tail. The checksum is omitted, because it would leak information about
-	// the content.
+	// Epoch and TXID identify the last stored commit. The checksum is omitted, because these fields are not
+	// encrypted and it would leak information about the content.
 	Epoch uint64 `json:"epoch"`
 	TXID  uint64 `json:"txid"`
-	Key   string `json:"key"` // name of the object that holds the restore key
-	// The encrypted [archivevoter.Tail]. It references the copies of its objects that are encrypted with the
-	// restore key.
+	Key   string `json:"key"` // name of the object that holds the key for decrypting Sealed
+	// Sealed is the list of unarchived commits, an [archivevoter.Tail], encrypted with the key that restores
+	// use. The objects that the list references are encrypted with the same key.
 	Sealed []byte `json:"sealed"`
 }
 
-// deriveRestoreKey returns the key with which restores decrypt the voter's transactions. It is derived from
-// the voter's key and does not reveal it.
+// deriveRestoreKey returns the key with which a restore decrypts unarchived commits. The result does not reveal
+// voterKey, the cluster's secret from which it is derived.
 func deriveRestoreKey(voterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
@@ -35,7 +36,7 @@ func deriveRestoreKey(voterKey []byte) []byte {
 	return key
 }
 
-// unarchived returns t without the parts that the archive already has.
+// unarchived returns t without the chunks of log records that the archive already has.
 func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	t.Open = nil
@@ -45,7 +46,8 @@ func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// encodeRestoreTail returns the encoded [restoreTail] for t, or nil if the archive has all of t.
+// encodeRestoreTail encrypts the unarchived commits in t for use by a restore, and returns them as a JSON
+// [restoreTail]. It returns nil if every commit in t is archived.
 func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
@@ -70,9 +72,9 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 	return json.Marshal(o)
 }
 
-// publishRestoreKey stores the key with which restores decrypt the voter's transactions, and returns the
-// object's name. Only the first successful call in a term writes the object. Each term writes its own,
-// because the archive may by then be encrypted for other public keys.
+// publishRestoreKey stores the key with which a restore decrypts unarchived commits, and returns the object's
+// name. A Builder writes that object only once. The Builder of the next term writes a new object, because the
+// archive's public keys may have changed and their owners must be able to read it.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()
@@ -86,7 +88,8 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the keys of all objects that the voter's data in held refers to.
+// Referenced returns the keys of the objects that the given commits need: their uploaded log records, and the
+// decryption keys for restores.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {

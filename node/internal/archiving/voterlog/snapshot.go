@@ -10,24 +10,30 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A tail whose Archived position is zero has the full database as its first transaction. The package
-// comment explains when that is necessary.
+// If the Archived position of an [archivevoter.Tail] (a database's recent log records) is zero, its first
+// transaction is a full copy of the database. The package comment explains when that is necessary.
 
-// ErrTooLarge reports that a full database needs more objects than the voter's record can reference.
+// ErrTooLarge reports that a database is too large to upload in full to the archive voter (the object store
+// that casts the third vote). The upload would exceed the limit on the number of chunks.
 var ErrTooLarge = errors.New("the database is not archived and is too large for the archive voter; " +
 	"bring the other host back or wait for the archive to catch up")
 
 // Limits for uploading full databases.
 const (
-	snapshotPartSize = 8 << 20 // Uncompressed size at which a part is uploaded and the next one starts.
-	maxSnapshotParts = 500     // limit on the number of parts, summed over all databases
-	// Limits both the databases uploaded concurrently and the concurrent uploads per database, to bound memory
-	// use.
+	// snapshotPartSize is the uncompressed size at which a chunk of a full database is uploaded and the next
+	// chunk starts.
+	snapshotPartSize = 8 << 20
+	// maxSnapshotParts limits the number of chunks when a full database is uploaded. The chunks already
+	// prepared for other databases count toward the limit.
+	maxSnapshotParts = 500
+	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
+	// per database. The limits bound memory use.
 	snapshotConcurrency = 2
 )
 
-// firstPosition returns the earliest position from which a reader can continue with the log records in t.
-// That is the archived position or, if t starts with a full copy of the database, the position of that copy.
+// firstPosition returns the earliest position to which the log records in t can be applied. Normally that is
+// t.Archived, the position just before the first record. If t starts with a full copy of the database, it is
+// the position of that copy.
 func firstPosition(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To
@@ -35,8 +41,8 @@ func firstPosition(t archivevoter.Tail) walstream.Position {
 	return t.Archived
 }
 
-// snapshotTail uploads the full database as one transaction, and returns it as the start of the log records
-// that the voter is to hold.
+// snapshotTail uploads the full database as one transaction. It returns the list of uploaded chunks, to which
+// the caller appends later log records.
 func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
 	case m.snapshotSlots <- struct{}{}:

@@ -30,7 +30,7 @@ func (l *lonePrimary) snapshotTxn(at walstream.TXID) *walstream.Txn {
 	}}
 }
 
-// source returns the Source from which a new primary would fetch the tail.
+// source returns the Source from which a new primary would fetch the unarchived commits.
 func (l *lonePrimary) source() *Source {
 	return &Source{Database: "app", Tail: l.held["app"], Key: l.key, Dir: l.t.TempDir(), Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return l.plain.Get(ctx, key, 0, -1)
@@ -63,9 +63,9 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// Source.snapshot returns the database as of the voter's last transaction. That holds wherever the archive
-// ends among the voter's transactions, even at an epoch change. A gap between the archive and the voter's
-// transactions is an error.
+// Source.snapshot combines the archived database with the Source's commits, and returns the state after the
+// last commit. The archive may end right before those commits or at any of them, even at an epoch change. A gap
+// between the archive and the commits is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -88,9 +88,10 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// If the log starts after the archived position, the voter receives the full database. Waiting for the
-// archive would not help, because a commit is archived only after the voter has it. Both a new primary and a
-// restore can then read the database from the voter.
+// If the primary's log starts after the end of the archive, the primary uploads the full database to the
+// archive voter (the object store that casts the third vote). Waiting for the archive would not help, because a
+// commit is archived only after it reaches a quorum. Both a new primary and a restore can then read the
+// uploaded database.
 func TestHoldsFullDatabase(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)
@@ -116,7 +117,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A database that is missing from the archive is restored from the voter alone.
+// A database that was never archived can be restored from the full copy and the later commits in the archive
+// voter (the object store that casts the third vote).
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
@@ -133,8 +135,8 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// If a transaction spans several parts, trim drops all of them, although dropping fewer would satisfy the
-// size limit.
+// trim never keeps only a piece of a transaction. Here one transaction spans three chunks of log records. trim
+// drops all three, although dropping two would satisfy the size limit.
 func TestTrimsWhole(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

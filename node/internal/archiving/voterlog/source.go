@@ -19,17 +19,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Source serves the transactions of one database that the archive voter holds. It speaks the protocol of
-// package pull, so a node fetches from it as from another node.
+// Source serves one database's recent commits from the archive voter (the object store that casts the third
+// vote). It speaks the protocol of package pull, so a node fetches from it as from another node.
 type Source struct {
 	Database string
 	Tail     archivevoter.Tail
-	Key      []byte // decrypts the tail's objects
-	// Get opens an object that the tail references.
+	Key      []byte // decrypts the objects that the Tail field references
+	// Get opens an object of encrypted log records in the object store.
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*TempDatabase, error)
-	Dir      string // directory for the temporary file if the tail starts with the full database
+	// Dir is the directory for the temporary database file. It is used only if the stored commits start with a
+	// full copy of the database.
+	Dir string
 }
 
 // Dialer returns a dialer for an in-process pull server that serves s. Its connections end when ctx is
@@ -68,12 +70,12 @@ func (p pipe) SetReadDeadline(t time.Time) error {
 type TempDatabase struct {
 	File   *os.File
 	Header walstream.Header
-	Table  *pagesum.Table // nil until the first write
+	Table  *pagesum.Table // page checksums; nil until File has content
 }
 
-// snapshot builds the database by applying the voter's transactions to the archived state. The archived
-// state alone is not enough: the host that installs the snapshot may have acknowledged later commits, and
-// its log must not move backwards.
+// snapshot builds the newest state of the database by applying the Source's commits to the archived state. The
+// archived state alone is not enough. The host that requests the snapshot may have acknowledged later commits,
+// and its log must not move backwards.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -115,7 +117,7 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns the state to which the voter's transactions are applied. That is the archived database, or an
+// base returns the database to which the Source's commits are applied. That is the archived database, or an
 // empty one if the first transaction is a full copy of the database.
 func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
@@ -133,7 +135,7 @@ func newTempDatabase(dir string) (*TempDatabase, error) {
 	return &TempDatabase{File: f}, nil
 }
 
-// write applies the pages of a transaction, or of one of its records.
+// write applies the pages of a transaction to the file. A large transaction may be applied in several calls.
 func (c *TempDatabase) write(h walstream.Header, pages walstream.Pages) error {
 	if c.Table == nil || c.Table.PageSize() != h.PageSize {
 		c.Table = pagesum.New(h.PageSize)
@@ -152,13 +154,14 @@ func (c *TempDatabase) write(h walstream.Header, pages walstream.Pages) error {
 	return nil
 }
 
-// record is a log record of a tail, in decoded and encoded form.
+// record is one transaction log record, in decoded and encoded form.
 type record struct {
 	*walstream.Record
 	encoded []byte
 }
 
-// records iterates over all records of the tail. It stops after the first error.
+// records iterates over the log records that s serves, downloading them as needed. It stops after the first
+// error.
 func (s *Source) records(ctx context.Context) iter.Seq2[record, error] {
 	return func(yield func(record, error) bool) {
 		for _, part := range s.Tail.Parts {
@@ -199,10 +202,10 @@ func (s *Source) read(ctx context.Context, part archivevoter.Part) ([]byte, erro
 	return archivevoter.Open(s.Key, []byte(part.Object), sealed, maxObject)
 }
 
-// maxObject limits the decompressed size of an object.
+// maxObject limits the decompressed size of an object that holds log records.
 const maxObject = snapshotPartSize + walstream.MaxRecordSize
 
-// tailLog presents the transactions that the archive voter holds for one database as a [pull.Log].
+// tailLog presents the commits of a [Source] as a [pull.Log], so that a pull server can serve them.
 type tailLog struct {
 	ctx context.Context
 	s   *Source

@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// fixture holds a primary's log, a store, and the tails in the voter's record.
+// fixture holds a primary's log, an object store, and a Builder that copies commits from the log to the store.
 type fixture struct {
 	t        *testing.T
 	log      *txlog.Log
@@ -86,7 +86,7 @@ func (b *fixture) commit(pages int) {
 	}
 }
 
-// hold makes the simulated voter hold all transactions up to the end of the log.
+// hold runs the Builder up to the end of the log, and saves the resulting list of stored commits in b.held.
 func (b *fixture) hold() {
 	b.t.Helper()
 	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -118,7 +118,8 @@ func records(log pull.Log, after walstream.Position) (all []byte, err error) {
 	return all, nil
 }
 
-// checkRecords fails the test unless the tail and the log return the same records after a position.
+// checkRecords fails the test unless the Builder's stored commits and the primary's log yield the same records
+// after a position.
 func (b *fixture) checkRecords(after walstream.Position) {
 	b.t.Helper()
 	want, err := records(b.log, after)
@@ -131,7 +132,8 @@ func (b *fixture) checkRecords(after walstream.Position) {
 	}
 }
 
-// The voter returns the same records as the log, for small and large transactions and from every position.
+// Commits that a Builder has stored read back as the same records that the primary's log has. This is true for
+// small and large transactions and from every position.
 func TestHoldsLog(t *testing.T) {
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
@@ -164,8 +166,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// The end of the voter's transactions does not move backwards in a new term, and old parts are dropped once
-// they are archived.
+// A new term's Builder keeps the commits that the previous term stored. Old chunks of log records are dropped
+// once they are archived and their number exceeds the limit.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {
@@ -189,7 +191,8 @@ func TestTailNeverShrinks(t *testing.T) {
 	b.checkRecords(b.archived)
 }
 
-// If the database cannot be read or an upload fails, Prepare returns the error and adds no tail.
+// If the database cannot be read or an upload fails, Prepare returns the error and Held lists no commits for
+// the database.
 func TestCannotHold(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)
@@ -212,7 +215,8 @@ func TestCannotHold(t *testing.T) {
 	b.checkRecords(archived)
 }
 
-// Objects that are referenced or being uploaded are retained. Those of an aborted upload become unneeded.
+// Unneeded keeps objects that are referenced or that belong to a running upload. It reports the objects of an
+// aborted upload as deletable.
 func TestUnneeded(t *testing.T) {
 	b := newFixture(t)
 	b.commit(100)

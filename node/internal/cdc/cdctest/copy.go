@@ -56,7 +56,7 @@ func (c *Copy) exec(q string, args ...any) {
 
 func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
 
-// Apply applies one event.
+// Apply applies one change event to the consumer's database.
 func (c *Copy) Apply(id, kind string, data []byte) {
 	c.T.Helper()
 	if kind != "" {
@@ -161,7 +161,7 @@ func (c *Copy) change(d eventData) {
 		strings.Join(marks, ",")), args...)
 }
 
-// Dump returns all rows of all tables as sorted text, for comparison.
+// Dump returns the rows of all tables except SQLite's internal ones as sorted text, for comparison.
 func Dump(t *testing.T, conn *sql.Conn) string {
 	t.Helper()
 	var b strings.Builder

@@ -37,7 +37,7 @@ type Source struct {
 	image [][]byte           // the database's pages as of the last commit; guarded by mu
 	at    walstream.Position // position of image; guarded by mu
 	final walstream.Position // position that counts as durable on a quorum; guarded by mu
-	more  chan struct{}      // closed when final advances; guarded by mu
+	more  chan struct{}      // closed and replaced by MarkDurable; guarded by mu
 }
 
 // New returns a Source with an empty database.
@@ -75,8 +75,8 @@ func (w *Source) must(q string) {
 	}
 }
 
-// Commit runs script and logs the changed pages as one transaction. The transaction counts as durable on a
-// quorum immediately or, if held is true, once MarkDurable is called.
+// Commit runs script and logs the changed pages as one transaction. Normally the transaction immediately counts
+// as durable on a quorum. If the held argument is true, that is delayed until the next call to MarkDurable.
 func (w *Source) Commit(script string, held bool) {
 	w.T.Helper()
 	w.must(script)
@@ -149,8 +149,8 @@ func (w *Source) Snapshot(context.Context) (*pull.Snapshot, error) {
 
 func (w *Source) Clone(*os.File) error { return errors.ErrUnsupported }
 
-// RandomSQL returns a random script that modifies the tables in [Tables]. It may be a VACUUM only if vacuum
-// is set.
+// RandomSQL returns a random script for a database that has the tables in [Tables]. The script changes rows or
+// the schema. If vacuum is set, it may be a VACUUM instead.
 func RandomSQL(r *rand.Rand, vacuum bool) string {
 	value := func() string {
 		return []string{"NULL", fmt.Sprint(r.IntN(100)), "1.5", "7.0", "'it''s <b>'", "x'00ff'", "'é\"\\'",

@@ -57,8 +57,8 @@ func (p *privateCopy) Page(no uint32) ([]byte, error) {
 	return b, nil
 }
 
-// stagedTxn is a view of the private copy with one more transaction applied. The copy still shows the
-// previous state, so the two can be compared.
+// stagedTxn is a view of the feed's own copy of the database with one more transaction applied. The underlying
+// copy still shows the previous state, so the two can be compared.
 type stagedTxn struct {
 	*privateCopy
 	count   uint32
@@ -94,14 +94,15 @@ func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
 	return n, nil
 }
 
-// advance makes a staged transaction the current state of the copy.
+// advance applies a transaction that [privateCopy.stage] has buffered to this copy of the database. The new
+// pages stay in the buffer until write is called.
 func (p *privateCopy) advance(n *stagedTxn) {
 	maps.Copy(p.pending, n.pages)
 	p.count = n.count
 }
 
-// write writes the pages that are buffered in the spool to the file, without syncing, and returns their
-// total size.
+// write writes the buffered pages to the file, without syncing. It skips pages past the end of the database. It
+// returns the total size of the buffered pages, including skipped ones.
 func (p *privateCopy) write() (int64, error) {
 	for _, no := range slices.Sorted(maps.Keys(p.pending)) {
 		if no > p.count {

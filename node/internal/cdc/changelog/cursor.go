@@ -83,12 +83,11 @@ func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Ch
 
 // find returns the cursor at which a reader resumes after the given event. That is the next entry or, if the
 // event is inside a transaction, the start of that transaction. find returns [errBehind] if the change log
-// starts later, and [errUnknownPosition] if it cannot verify that the event belongs to this change log's
-// history.
+// starts later. It returns [errUnknownPosition] if it cannot determine which changes the reader already has.
 //
-// Comparing epoch and TXID is not enough, because a commit that was lost in a failover still sorts between
-// two entries. So find also compares checksums. A transaction without events may have no entry to compare
-// with. In that case find calls the logged callback, which reports whether the transaction log contains the
+// The epoch and TXID of an event can fall within the change log's range although its commit was lost in a
+// failover. So find also compares checksums. A transaction without events may have no entry to compare with.
+// For that case, the function passed as the last argument reports whether the transaction log contains a
 // position.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
@@ -97,7 +96,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	matched := false // Set if the previous entry has the same TXID and checksum as pos.
+	// matched is set if the last entry read so far ends at the reader's TXID and checksum.
+	matched := false
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
 		kind, data, err := c.next()
@@ -118,18 +118,22 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// The reader stopped inside this transaction, so resume at its start. That does not work for an entry
-		// that merges several transactions, because its events are numbered differently.
+		// The reader stopped inside the transaction that this entry describes, so resume at the entry's start.
+		// An entry that combines several transactions is excluded, because its event numbers differ from the
+		// ones that the reader saw.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		case kind == entryReset: // Resume at the reset, which sends the reader a Begin event and all rows.
+		// The change log was restarted at this entry. Resume here, so that the reader gets a Begin event and
+		// all rows.
+		case kind == entryReset:
 			return here, nil
-		// The reader stopped inside an entry that merged several transactions on another node. This change log
-		// has them separately, so it is unknown which changes the reader already has.
+		// The reader comes from a node that recorded several transactions as one entry, and it stopped inside
+		// that entry. This node recorded them separately, so it cannot determine which changes the reader
+		// already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -140,8 +144,9 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 	}
 }
 
-// segmentFor returns the number of the segment in which find starts searching for pos, or 0 if all segments
-// start too late.
+// segmentFor returns the number of the last segment file that starts at or before pos, or 0 if there is none.
+// If the within argument is true, the reader stopped inside the transaction that ends at pos, and the segment
+// must start strictly before pos.
 func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -153,9 +158,9 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a reader at pos can continue with the entry whose header is h. That entry must be
-// the first one that ends after pos. The result is false if pos lies inside the entry's transaction, or is
-// not known to be part of the history that leads to the entry.
+// follows reports whether a reader at pos can continue with the entry whose header is h. The caller passes the
+// first entry that ends after pos. The result is true if the entry starts from the same database content as
+// pos. It is also true if pos precedes the entry and the callback finds pos in the transaction log.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

@@ -2,14 +2,14 @@
 // retracted.
 //
 //	transaction log ── committed only ──▶ Feed ── events ──▶ change log ──▶ readers
-//	                                      │  ▲
-//	                            new pages ▼  │ old pages
+//	                                      │ ▲
+//	                            new pages ▼ │ old pages
 //	                                  private copy
 //
 // The node's transaction log holds page images. A [Feed] derives row changes by comparing them with the
-// previous pages (see package rows), which it reads from a private copy of the database. The copy is always
-// at exactly the position up to which events exist. The feed reads only transactions that are durable on a
-// quorum, so no failover can undo an event.
+// previous pages (see package rows), which it reads from a private copy of the database. The copy is always at
+// exactly the position up to which events exist. The feed reads only transactions that are durable on a quorum,
+// so no failover can undo an event.
 //
 // # Durability order
 //
@@ -17,21 +17,22 @@
 //  2. Their pages are written to the private copy.
 //  3. Periodically the copy is synced, and then its position is recorded in a checkpoint file.
 //
-// After a crash, the feed replays pages from the transaction log into the copy, from the checkpoint to the
-// end of the change log. Replay is idempotent because it writes full page images. Events lost from the tail
-// of the change log are regenerated, and every node generates the same bytes.
+// After a crash, the feed replays pages from the transaction log into the copy, from the checkpoint to the end
+// of the change log. Replay is idempotent because it writes full page images. Events lost from the tail of the
+// change log are regenerated. Every node generates the same bytes from the same transaction.
 //
 // # Gaps
 //
-// If the transaction log was truncated or no longer continues from the feed's position, the feed compares
-// the copy with the current database and records the difference as one merged transaction. If that fails
-// too, the change log is reset: readers get a [Begin] event and then all rows.
+// If the transaction log was truncated or no longer continues from the feed's position, the feed compares the
+// copy with the current database and records the difference as one merged transaction. If that fails too, the
+// change log is reset: readers get a [Begin] event and then all rows.
 //
 // # Snapshots
 //
-// A reader that needs all rows reads them from the private copy in chunks, between transactions,
-// interleaved with the changes. Event IDs carry the snapshot's progress, so an interrupted snapshot can
-// resume on any node. If a transaction moves unread rows behind that position, the snapshot goes back.
+// A reader that needs all rows reads them from the private copy in chunks, between transactions, interleaved
+// with the changes. Event IDs carry the snapshot's progress, so an interrupted snapshot can resume on any node.
+// A transaction can give an unread row a lower rowid that the snapshot has already passed. The snapshot then
+// rewinds, so that it does not miss the row.
 //
 // A backfill is a snapshot of some tables only, without a [Begin] event. A reader gets one on request (see
 // [WithBackfill]) and when a table is renamed into its [Filter].
