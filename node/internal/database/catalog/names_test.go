@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// tree returns all paths below a directory.
+// tree returns the path of a directory and of everything below it.
 func tree(t *testing.T, dir string) (paths []string) {
 	t.Helper()
 	dbtest.Must(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {

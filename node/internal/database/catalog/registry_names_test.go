@@ -23,7 +23,7 @@ func TestWatchedDirectoryIsNotLeft(t *testing.T) {
 	touch(t, filepath.Join(watched, "good.db"))
 	for _, name := range dbtest.Hostile {
 		if strings.ContainsAny(name, "/\x00") || len(name) > 250 || strings.Trim(name, ".") == "" {
-			continue // not a valid file name, or a hidden one
+			continue // Skip names that would give an invalid or hidden file name.
 		}
 		touch(t, filepath.Join(watched, name+".db"))
 	}

@@ -99,8 +99,8 @@ func TestTwoFilesOfOneName(t *testing.T) {
 	}
 }
 
-// Vacant is true while a database's file is missing from the watched directory, even if the file was only
-// renamed. It is false before the first scan.
+// The registry reports whether a database's file is missing from the watched directory (--db-dir). A file that
+// was renamed counts as missing. Nothing counts as missing until the directory has been scanned.
 func TestVacantNames(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
@@ -125,8 +125,8 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// A database stays detached (unregistered on this node) across a restart. Once its file is gone, another
-// file can take over its name.
+// The registry remembers across a restart that a database was unregistered. Once that database's file is gone,
+// another file can be found under the same database name.
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -148,7 +148,8 @@ func TestLeftDatabases(t *testing.T) {
 	}
 }
 
-// A rejected file is logged once, and disappears from Refusals when it is given a valid name.
+// A file with an invalid database name is logged only once. After it is given a valid name, the registry stops
+// listing it as rejected.
 func TestRefusalsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	dir := t.TempDir()
@@ -234,8 +235,8 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A new replica gets the cluster's file name. A replica that an earlier version named differently keeps its
-// name until an operator renames it.
+// A new replica gets the file name that the cluster has recorded for the database. A replica that an earlier
+// lsnode version named differently keeps its name until an operator renames it.
 func TestFilesAreCalledAlike(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	old, right := filepath.Join(cfg.DBDir, "app.db"), filepath.Join(cfg.DBDir, "app.sqlite3")

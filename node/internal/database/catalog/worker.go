@@ -25,13 +25,14 @@ func NewWorker(ctx context.Context, d *database.Database) (*Worker, context.Cont
 // inUse is how long a database counts as active after an application's last commit.
 const inUse = time.Minute
 
-// InUseFirst returns names in the order in which a new primary should open them. Recently written databases
-// come first, because opening a thousand takes seconds. last returns the newest header in a database's log.
+// InUseFirst returns the database names in the order in which a new primary should open them. Recently written
+// databases come first, because opening a thousand takes seconds. The callback returns the newest header in a
+// database's log.
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// Count only application commits as activity. Their headers have the kind KindPages and a location in
-		// the WAL (Place). The log records that lsnode itself creates lack one of the two.
+		// Count only application commits as activity. Such a commit carries pages (KindPages) and records where
+		// it was in the WAL (h.Place). No log record that lsnode itself creates has both properties.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -41,9 +42,9 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops the workers of databases that are not in the sorted slice names, and drops those databases
-// from the set. For each one, it calls forget after the worker has stopped and before the drop. It also
-// drops unregistered databases that have no worker.
+// KeepOnly stops the worker of each database that is missing from names, which must be sorted. It then calls
+// the forget callback and removes that database from the set. It also removes unregistered databases that have
+// no worker.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -81,8 +82,8 @@ func (s *Set) Reregistered() []string {
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim clears the local unregistered mark of the databases that [Set.Reregistered] returns. The cluster
-// state must be up to date.
+// Reclaim handles databases that were unregistered and then registered again. It clears this node's own record
+// that they are unregistered, so that replication can resume. The cluster state must be up to date.
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {

@@ -13,9 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to undo the quarantined commits in a snapshot. It returns the numbers
-// of the pages that changed, and their earlier images where the log still has them. The argument from is the
-// position before those commits, and last is the end of the log.
+// branchPoint collects the data needed to reconstruct the database as it was before the commits that are being
+// quarantined. It returns the numbers of the pages that those commits changed, and their earlier content where
+// the log still has it.
+//
+// The snapshot includes those commits. The from argument is the position before them, and the last argument is
+// the end of the log.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -32,9 +35,9 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 			}
 		}
 	}
-	// Find the pages that were changed by commits that never reached the log, by comparing the snapshot with
-	// the checksum table. That works only if the table matches the end of the log. Otherwise any page may have
-	// changed.
+	// The file may also have commits that were never logged. Find their pages by comparing the snapshot with
+	// the stored page checksums. That works only if those checksums describe the end of the log. Otherwise,
+	// assume that any page may have changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)

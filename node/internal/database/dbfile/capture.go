@@ -85,10 +85,12 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	return nil
 }
 
-// AcceptCurrentFile prepares a re-registered database to continue from the file at its path. It records the
-// file as writable, so that differences from the log count as application commits. It does nothing if the
-// file is fenced or the database has no log. The database must be closed and not in use by a follower or
-// primary.
+// AcceptCurrentFile lets a database that is registered again continue from the current content of its file. It
+// records that applications may have written to the file. The primary then replicates differences from the log
+// as commits instead of repairing them.
+//
+// It does nothing if the file is missing or marked read-only, or if the database has no log. The database must
+// be closed and not in use by a follower or primary.
 func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -109,16 +111,17 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	// Set if no other node can become primary. The local file then counts as correct even if it differs from the
-	// log.
+	// Sole is set if no other node can become primary. A local file that differs from the log is then normally
+	// accepted as the database's content.
 	Sole bool
 }
 
-// Resume starts capture at the end of the log, whose newest header is the argument last.
+// Resume starts capturing the applications' commits from the WAL, beginning at the end of the log. The caller
+// passes the header of the log's newest record.
 //
-// If the WAL does not continue from that point, commits may have been missed. Resume then compares all pages
-// and ships the difference as one transaction. That is safe because the election has ensured that the file
-// contains everything that was logged.
+// If the WAL does not continue from that record, commits may have been missed. Resume then compares all pages
+// and ships the difference as one transaction. That cannot undo logged commits, because a node brings its file
+// up to the end of the log before it becomes primary.
 //
 // If pages were changed outside SQLite, [reconcile.DecidePrimary] decides whether Resume ignores them as
 // damage, captures them, or returns [ErrDisplaced].
@@ -173,11 +176,12 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	return c, nil
 }
 
-// maxDamagedPages is the largest number of externally changed pages that counts as damage. More than that
-// suggests that an old backup was copied over the file and possibly written to.
+// maxDamagedPages distinguishes a damaged file from an overwritten one. If at most this many pages were changed
+// outside SQLite, the file can count as damaged. With more, it counts as overwritten, for example by an old
+// backup.
 const maxDamagedPages = 2
 
-// ObserveCaptureError derives, from the error that stopped capture, the facts about the file that
+// ObserveCaptureError converts the error that stopped capture into the facts about the file that
 // [reconcile.DecidePrimary] needs.
 func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 	o := reconcile.Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true}
@@ -198,8 +202,8 @@ func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 	return o
 }
 
-// ReportDamage records, in status, metrics, log and events, that pages were changed outside SQLite and are
-// excluded from capture.
+// ReportDamage reports that the given pages were changed outside SQLite and that those changes are not
+// replicated. It updates the status and the metrics, logs an error and emits an event.
 func (d *Database) ReportDamage(pages []uint32) {
 	d.Counts.DamagedPages.Add(float64(len(pages)))
 	d.Progress.SetDamaged(len(pages))
@@ -209,8 +213,8 @@ func (d *Database) ReportDamage(pages []uint32) {
 		Reason: "the file was modified outside SQLite"})
 }
 
-// MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL, whose frames
-// belong to the previous content and would otherwise be mixed with the new one.
+// MarkOverwritten records that the file was overwritten outside SQLite, and truncates the WAL. The WAL's frames
+// belong to the file's previous content, and SQLite would otherwise mix them with the new content.
 func (d *Database) MarkOverwritten(ctx context.Context) {
 	err := d.Replica.NoteOdd()
 	conn, cerr := d.File.Conn(ctx)

@@ -10,12 +10,14 @@ const maxListedPages = 4096
 
 // Report is the result of verifying a database's pages on disk.
 type Report struct {
-	Position     walstream.Position // the database's log position when the latest pages were read
-	Read         uint32             // number of pages read so far
-	Total        uint32             // number of pages in the database
-	Damaged      map[uint32]string  // maps each damaged page to a description of the fault
-	Unlisted     int                // number of damaged pages not listed in Damaged
-	PrefetchedTo uint64             // read-ahead has been requested for all pages before this one
+	// Position is the database's position when verification last read from the file.
+	Position walstream.Position
+	Read     uint32            // number of pages read so far
+	Total    uint32            // number of pages in the database
+	Damaged  map[uint32]string // maps each damaged page to a description of the fault
+	Unlisted int               // number of damaged pages not listed in Damaged
+	// PrefetchedTo is the number of the first page that the kernel has not yet been asked to read ahead.
+	PrefetchedTo uint64
 }
 
 // Count returns the number of damaged pages.
@@ -32,7 +34,8 @@ func (e *Report) AllListed(pages uint32) bool {
 	return e.Unlisted == 0
 }
 
-// Add records a damaged page with a description of the fault.
+// Add records a damaged page with a description of the fault. Once the report lists maxListedPages pages, Add
+// only counts further ones.
 func (e *Report) Add(no uint32, what string) {
 	if len(e.Damaged) >= maxListedPages {
 		e.Unlisted++
@@ -47,8 +50,8 @@ func (e *Report) Add(no uint32, what string) {
 // MarkGone is the fault description for a replica whose page 1 has lost the mark that makes it read-only.
 const MarkGone = "the replica's read-only mark is missing"
 
-// CheckPage reads one page, given by its number, and compares it with the expected checksum. count is the
-// database's size in pages. CheckPage returns a description of the fault, or "" if the page is intact.
+// CheckPage reads one page, given by its number, and compares it with the expected checksum. The count argument
+// is the database's size in pages. CheckPage returns a description of the fault, or "" if the page is intact.
 func CheckPage(no, count uint32, want walstream.Checksum, buf []byte, read func(uint32, []byte) error) string {
 	if no > count {
 		return "the page is beyond the end of the file"

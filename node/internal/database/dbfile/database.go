@@ -32,10 +32,12 @@ import (
 )
 
 var (
-	// ErrAbsent indicates that there is no database file to use: the file is missing, empty or a placeholder,
-	// or an operation needs it open and it is closed.
+	// ErrAbsent indicates that there is no database file to use. The file is missing, empty, or only a
+	// placeholder that reserves the path. Operations that need an open file also return it if the database is
+	// closed.
 	ErrAbsent = errors.New("the file does not exist yet")
-	// ErrForeign indicates that the file at a replica's path was neither created nor captured by this node.
+	// ErrForeign indicates that a replica's path is occupied by a file that this node does not know as a copy
+	// of the database.
 	ErrForeign = errors.New("the file already exists and is not a known replica of this cluster; " +
 		"move it away, or start with --replace, which renames it")
 	// ErrDeposed indicates that this node may not act as primary in the given epoch, for example because its
@@ -61,19 +63,21 @@ type Shared struct {
 	Embedded     bool // the application runs in this process
 	Replace      bool // Rename a file that is not this cluster's replica, instead of refusing it (--replace).
 	OpenLimiter  Limiter
-	FetchLimiter Limiter // limits concurrent seeds and repairs
+	FetchLimiter Limiter // limits concurrent downloads and repairs of replicas
 	// ForgetSQL makes the SQL worker close its pooled connections to the file at path. It may be nil.
 	ForgetSQL func(ctx context.Context, path string) error
 
 	openCount atomic.Int64 // number of open databases
 }
 
-// idleStagger is added to a replica's idle checkpoint delay for each database that is already open. A
-// failover writes to all replicas at once, and simultaneous checkpoints would delay its completion.
+// idleStagger spreads out the checkpoints of idle replicas. When a database is opened, its checkpoint delay is
+// extended by idleStagger times the number of open databases. A failover writes to all replicas at once, and
+// simultaneous checkpoints would delay its completion.
 const idleStagger = 10 * time.Millisecond
 
-// Database is the local state of one database: its file, its checksum table and its state record. Only one
-// role (follower or primary) drives it at a time, but the pull server may take snapshots concurrently.
+// Database is the local state of one database: its file, its table of page checksums, and the metadata that
+// this node stores about the file. Only one role (follower or primary) drives it at a time, but other
+// goroutines may take snapshots concurrently.
 type Database struct {
 	*Shared
 	Name, Path string
@@ -81,18 +85,25 @@ type Database struct {
 	Progress   *Progress
 	Counts     *metrics.Database
 	lastPolled walstream.Position // end of the log at the last call of RecentlyActive
-	lastActive time.Time          // when RecentlyActive last saw that position change
+	lastActive time.Time          // when RecentlyActive last saw that the end of the log had moved
 
 	// content is locked while a follower changes the file's content, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
-	opened  *opened // The checkpoint goroutine; nil while the database is closed. Guarded by content.
-	// The file of a database that is not replicated yet, or nil. This node holds its write lock while the file
-	// is compared with other hosts' files or with the cluster's history. Guarded by content.
-	frozen        *frozenFile
-	capture       *capture.Capture // guarded by content; set while primary
-	reportedStats reportedStats    // statistics already added to the metrics; guarded by content
-	captureEnd    chan struct{}    // Closed when the running capture ends. Guarded by content.
+	// opened tracks the checkpoint goroutine, and is nil while the database is closed. Guarded by the content
+	// mutex.
+	opened *opened
+	// frozen holds the write lock of an existing file that is not replicated yet, or is nil. The lock keeps the
+	// file unchanged while it is compared with other hosts' files or with the cluster's history. Guarded by the
+	// content mutex.
+	frozen *frozenFile
+	// capture reads new commits from the WAL on the primary. It is nil while no capture is running. Guarded by
+	// the content mutex.
+	capture *capture.Capture
+	// reportedStats holds the statistics that were already added to the metrics. Guarded by the content mutex.
+	reportedStats reportedStats
+	// captureEnd is closed when the running capture ends. Guarded by the content mutex.
+	captureEnd chan struct{}
 	// borrowers counts the users of the open file, such as snapshots and rollbacks. Close waits for them.
 	borrowers sync.WaitGroup
 	fsyncs    batch.Group[struct{}] // batches concurrent SyncFiles calls
@@ -100,11 +111,12 @@ type Database struct {
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
-	// ClosedAt is the [Clock] time just before [Database.Unfence] last made a read-only (fenced) file
-	// writable, or 0 if it never has. Reopening the file after an abandoned switchover does not change it.
+	// ClosedAt is the last moment at which the file was read-only ("closed" to writers), as a [Clock] time.
+	// [Database.Unfence] sets it just before it makes a read-only file writable; until then it is 0. A brief
+	// read-only period during a canceled switchover does not count.
 	ClosedAt atomic.Int64
-	// Records the last switchover (planned change of primary) away from this node, or is nil. Unfence clears
-	// it when it makes the database writable again.
+	// handover describes the last switchover (planned change of primary) away from this node, or is nil.
+	// [Database.Unfence] clears it when it makes the read-only file writable again.
 	handover atomic.Pointer[handoverRecord]
 
 	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the running follower
@@ -113,11 +125,13 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// Set while this node locks writers out of a new file that has taken the open file's path. Only the
-	// running follower or primary uses it.
+	// replacement is set if another program has removed or replaced the open database file of a current or
+	// former primary, or broken its WAL. While it is set, this node locks writers out of any new file at the
+	// path. Only the running follower or primary uses it.
 	replacement *replacement
-	// Set when this node is the only voter and has lost its WAL irrecoverably. Cleared when capture resumes.
-	// Only the running primary uses it.
+	// lostWAL is set if this node is the only voter, its WAL became unusable, and the WAL's commits have not
+	// been restored from the log. It causes a warning that commits may have been dropped, and is cleared when
+	// capture resumes. Only the running primary uses it.
 	lostWAL bool
 
 	Parts
@@ -127,13 +141,13 @@ type Database struct {
 // closes them; they are nil while it is closed.
 type Parts struct {
 	File *sqlitedb.DB
-	// Table holds each page's checksum as of the last logged transaction. It can differ from that until the
-	// file is reconciled with the log.
+	// Table holds a checksum for each page. It normally describes the database at the end of the log, but it
+	// can be empty or out of date until the file has been reconciled with the log.
 	Table   *pagesum.Table
-	Replica *apply.Replica // applies transactions and fences the file
+	Replica *apply.Replica // applies transactions and makes the file read-only or writable
 }
 
-// New returns an unopened database that stores its state in dir. moved is called whenever the position
+// New returns an unopened database that stores its state in dir. The moved callback runs whenever the position
 // visible to readers changes, and must not block.
 func New(s *Shared, name, path, dir string, counts *metrics.Database, moved func()) *Database {
 	d := &Database{Shared: s, Name: name, Path: path, Dir: dir, Progress: NewProgress(), Counts: counts}
@@ -148,11 +162,12 @@ type opened struct {
 	done chan struct{}      // closed when the goroutine has exited
 }
 
-// Open opens the file, its checksum table and its state record, and brings the table up to the end of the
-// log. It does nothing if the database is already open.
+// Open opens the database file, its table of page checksums, and the metadata that this node stores about the
+// file. It updates the checksums from the log if possible. It does nothing if the database is already open.
 //
-// convert is set on a primary: it allows switching the file to WAL mode, and removes a placeholder. Open
-// returns [ErrAbsent] if the file is missing or a placeholder, or if it is empty and convert is false.
+// Open returns [ErrAbsent] if the file is missing or is only a placeholder (an empty read-only database that
+// reserves the path). Without the convert argument, an empty file also counts as missing. With it, Open may
+// switch the file to WAL mode, and it removes a placeholder.
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -213,8 +228,8 @@ func (d *Database) startCheckpointer() {
 	d.openCount.Add(1)
 }
 
-// Close closes the database, which can be reopened later. It closes the parts in an order that preserves
-// SQLite's file locks until this node's SQLite connections are closed.
+// Close closes the database, which can be reopened later. It closes this node's SQLite connections before the
+// file descriptors, because closing a descriptor would drop the connections' file locks.
 func (d *Database) Close(ctx context.Context) error {
 	if d.unusable != nil {
 		return d.closeUnusable(ctx, d.quarantineOpenFiles(ctx))
@@ -238,12 +253,14 @@ func (d *Database) forgetSQL(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetSQLWait)
 	defer cancel()
-	if err := d.ForgetSQL(ctx, d.Path); err != nil { // The worker closes idle connections soon in any case.
+	// A failure is harmless, because the SQL worker also closes its connections after a short idle time.
+	if err := d.ForgetSQL(ctx, d.Path); err != nil {
 		d.Logger.Debug("cannot close the SQL worker's connections", "database", d.Name, "error", err)
 	}
 }
 
-// closeFiles closes the parts of the database, if it is open.
+// closeFiles stops the checkpoint goroutine, waits for all users of the open file, and closes the database's
+// files. It does nothing if the database is not open.
 func (d *Database) closeFiles(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -277,18 +294,20 @@ func (d *Database) IsOpen() bool {
 	return d.opened != nil
 }
 
-// AppliedPath returns the path of the state record, which stores the file's applied position.
+// AppliedPath returns the path of the file in which this node records the database's applied position and
+// whether applications may have written to the database.
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
 
-// Fence makes the database read-only for applications, if its file exists. It waits for a write transaction
-// in progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
+// Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
+// progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// If another file has replaced the database at its path, Fence fences that file only if the database was
-// writable until now. Otherwise it leaves the file alone until the node becomes a follower.
+// Another program may have replaced the open file with a new one. On a primary, or on a former primary whose
+// file is not a replica yet, Fence makes the new file read-only too. Elsewhere it leaves the new file for
+// [Database.Settle] to handle.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// ErrRevoked means that the wal-index was made unusable in order to lock clients out. Retry: the next
-		// attempt treats the files as replaced.
+		// ErrRevoked means that the attempt had to invalidate the wal-index (the -shm file) to lock clients
+		// out. Retry: the next attempt closes the now unusable files and opens the database again.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -298,9 +317,9 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// The WAL or wal-index is unusable. Only lock writers out now, because the next primary waits for this
-		// call. The next Fence, Settle or Close does the slow recovery. Until then, the database stays
-		// registered as writable with the guard process.
+		// The WAL or wal-index is unusable, and recovering from that is slow. The next primary is waiting for
+		// this call, so just lock writers out and leave the recovery to the next Fence, Settle or Close. Until
+		// then, the guard (the watchdog process) still lists the database as writable.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -323,8 +342,9 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	return d.openAndFence(ctx)
 }
 
-// openAndFence fences the file at the path. If the database has a log and the file is unfenced, it first
-// records that applications may have written to the file.
+// openAndFence opens the database file and makes it read-only. If the file of a replicated database is still
+// writable, it may have commits that the log lacks. openAndFence records that first, so that the read-only file
+// is not mistaken for a clean replica after a crash.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -344,15 +364,18 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !d.IsOpen() { // markDirty removed the previous file's WAL and closed the database, so open it again.
+	// markDirty closes the database if it has to remove a WAL left over from another file at this path. Open
+	// the database again in that case.
+	if !d.IsOpen() {
 		return d.openAndFence(ctx)
 	}
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced fences and closes a primary's database whose content was replaced. If it cannot fence the
-// database, it leaves it open for [Database.Fence] and returns nil. The open files may be the only way to
-// lock out existing connections.
+// CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten or
+// replaced its content. If the open files are no longer usable or cannot be made read-only, it leaves them open
+// for [Database.Fence] and returns nil. Applications may still be connected to those files, and this node may
+// be unable to lock them out once it has closed its own descriptors.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -360,9 +383,9 @@ func (d *Database) CloseDisplaced(ctx context.Context) error {
 	return d.Close(ctx)
 }
 
-// fenceWithin fences the open database, and waits at most limit for an application's transaction. On
-// timeout, the error names the process whose transaction blocks the fence. A limit of 0 waits until ctx is
-// done.
+// fenceWithin makes the open database read-only, and waits at most the given limit for an application's write
+// transaction. On timeout, the error names the blocking process if that is known. A limit of 0 waits until ctx
+// is done.
 func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	if limit == 0 {
 		return d.fenceOpenFile(ctx)
@@ -376,14 +399,15 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
-// fenceOpenFile makes an open database read-only, by taking its write lock and writing the fence mark to page
-// 1. If the file system has become read-only, the lock alone suffices: the mark cannot be written, but
-// applications cannot write either.
+// fenceOpenFile makes an open database read-only, by taking its write lock and setting the read-only flag in
+// the database header. If the file system has become read-only, the lock alone suffices: the flag cannot be
+// written, but applications cannot write either.
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// The write lock is held, but the fence mark could not be written, typically because the disk is full. Tell
-		// the guard, so that it does not kill this node for holding the lock.
+		// This node may hold the write lock without having set the read-only flag in the database header,
+		// typically because the disk is full. Notify the guard (the watchdog process), which would otherwise
+		// take the held lock for a hang and kill the node.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -396,17 +420,21 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openReplica opens the file at the path as this node's replica. If this node did not create or capture the
-// file, the outcome depends on the file:
+// openReplica opens the database file for use as this node's replica. If the node has neither a log nor a
+// recorded position for the file, the first matching rule applies:
 //
-// A file without rows is reused, and any other file is rejected with [ErrForeign]. But if Replace is set, or
-// the file is an unreadable former replica, it is renamed and openReplica returns [ErrAbsent].
+//   - If Replace is set, or the file is an unreadable former replica, openReplica renames the file and returns
+//     [ErrAbsent].
+//   - A file without rows is reused as the replica.
+//   - Any other file is rejected with [ErrForeign].
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		err = d.Open(ctx, true) // Converting to WAL mode is harmless, since the content is going to be replaced.
+		// A replica must be in WAL mode. Converting the file is safe here, because it has no rows or belongs to
+		// a database that is already replicated.
+		err = d.Open(ctx, true)
 	}
 	switch {
 	case err == nil && (!d.TXLog.Last(d.Name).IsZero() || d.Replica.Start() != apply.StartUnknown):
@@ -414,12 +442,14 @@ func (d *Database) openReplica(ctx context.Context) error {
 	case err == nil:
 		rowless, rerr := d.fenceIfRowless(ctx)
 		if rerr == nil && rowless && !replace {
-			// No data to preserve: repair the file in place, so that existing readers see the replica.
+			// The file has no data to preserve, so mark it to be overwritten in place instead of renaming it.
+			// Connections that already have the file open then see the replica's content.
 			return d.Replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.isForeign(err):
-		// SQLite cannot use the file, and it was never this node's replica. The code below refuses or renames it.
+		// The file is unreadable or not in WAL mode, and was never this node's replica. Clear the error, so
+		// that the code below treats it like any other unknown file and rejects or renames it.
 		err = nil
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
@@ -439,9 +469,9 @@ func (d *Database) openReplica(ctx context.Context) error {
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 }
 
-// isForeign reports whether an open error concerns a file that cannot be this cluster's replica. That is
-// the case if the file is unreadable or not in WAL mode, and this node has neither a log nor a state record
-// for the database.
+// isForeign reports whether an error from [Database.Open] shows that the file cannot be this cluster's replica.
+// The file must be unreadable or not in WAL mode. In addition, this node must have neither a log nor stored
+// metadata for the database.
 func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -450,7 +480,7 @@ func (d *Database) isForeign(refused error) bool {
 	return d.TXLog.Last(d.Name).IsZero() && errors.Is(err, fs.ErrNotExist)
 }
 
-// unreadable reports whether an open error means that SQLite cannot read the file as a database.
+// unreadable reports whether the error means that SQLite cannot read the file as a database.
 func unreadable(refused error) bool {
 	switch sqlitedb.Refused(refused) {
 	case sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.Malformed:
@@ -463,10 +493,12 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns the new name for an orphaned WAL, without the "-wal" suffix. It prefers the name of the
-// database file that was most recently moved aside (PATH.replaced-TIME), because the WAL may belong to that
-// file: a process that still has the file open creates its WAL under the old name. If there is no such file,
-// or it already has a -wal or -shm, AsidePath returns an unused name.
+// AsidePath returns the path, without the "-wal" suffix, to which the caller should rename a WAL whose database
+// file is missing.
+//
+// The WAL may belong to a database file that was renamed to PATH.replaced-TIME, because a process that still
+// has that file open creates its WAL at PATH-wal. AsidePath therefore returns the path of the newest such file.
+// If there is none, or it already has a -wal or -shm, AsidePath returns an unused path.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
@@ -481,8 +513,9 @@ func (d *Database) AsidePath() string {
 	return filepath.Join(filepath.Dir(d.Path), last)
 }
 
-// MoveAside renames the file together with its WAL, so that it remains a complete database. It leaves a
-// placeholder with the same owner, group and mode for the replica.
+// MoveAside renames the database file together with its WAL, so that it remains a complete database. It then
+// reserves the original path with an empty read-only database. That placeholder gets the renamed file's owner,
+// group and mode, which the future replica inherits by default.
 func (d *Database) MoveAside() error { return d.renameAside(d.newAsidePath()) }
 
 func (d *Database) renameAside(aside string) error {
@@ -507,11 +540,12 @@ func (d *Database) renameAside(aside string) error {
 	return durable.SyncDir(filepath.Dir(d.Path))
 }
 
-// Unfence makes the database writable. It returns whether it had to lift a fence and, if so, the point in
-// the WAL where the applied transactions end.
+// Unfence makes the database writable. If the file was read-only until now, Unfence returns true and the
+// location in the WAL where the applied transactions end.
 //
-// Before it lifts a fence, Unfence calls valid while holding the write lock. If valid returns false,
-// because the lease has expired or the guard has fenced on the node's behalf, Unfence returns [ErrDeposed].
+// Before it makes a read-only file writable, Unfence takes the write lock and asks the valid callback whether
+// this node may still act as primary. If not, for example because the lease has expired, it returns
+// [ErrDeposed].
 func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {
 		return place, false, err

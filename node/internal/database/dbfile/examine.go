@@ -20,9 +20,9 @@ const ExamineBytes = 4 << 20
 // SettleWait limits how long Examine waits while the replica is being reconciled with the log or repaired.
 const SettleWait = 30 * time.Second
 
-// Examine reads every page from disk and compares it with the checksum table. It works in chunks, each
-// under its own snapshot. After each chunk it calls the rest callback with the time that the chunk took. If
-// the replica does not currently match a log position, Examine waits up to [SettleWait].
+// Examine reads every page from disk and compares it with its stored checksum. It works in chunks, each under
+// its own snapshot. After each chunk, it passes the elapsed time to the callback, which can pause to limit the
+// load. While the replica's position is unknown, as during a repair, Examine waits up to [SettleWait].
 func (d *Database) Examine(ctx context.Context, rest func(context.Context, time.Duration)) (*Report, error) {
 	e := &Report{}
 	waited := time.Now()
@@ -82,7 +82,8 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	size := s.PageSize
 	sums := make([]walstream.Checksum, max(ExamineBytes/size, 1))
 	sums = sums[:s.Sums.Entries(first, sums)]
-	fenced = fenced && d.mustBeFenced() // the database may have been unfenced in the meantime
+	// Check again, because the database may have become writable while the snapshot was being started.
+	fenced = fenced && d.mustBeFenced()
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
 	if err := d.prefetch(first, size, e); err != nil {
 		return first, err
@@ -130,7 +131,8 @@ const prefetchChunks = 3
 // took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
 
-// mustBeFenced reports whether page 1 is expected to carry the fence mark.
+// mustBeFenced reports whether the read-only flag in the database header is expected to be set, as it is on a
+// replica.
 func (d *Database) mustBeFenced() bool {
 	d.content.Lock()
 	defer d.content.Unlock()

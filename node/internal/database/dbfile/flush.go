@@ -70,8 +70,8 @@ func (d *Database) SyncFiles(ctx context.Context) error {
 	return err
 }
 
-// SyncReplica makes the logged transactions durable in the database's own files, if they are open. Recovery
-// from a power loss then no longer needs the log up to this point.
+// SyncReplica fsyncs the database's own files, if they are open. The transactions that those files contain then
+// survive a power loss without help from the log.
 func (d *Database) SyncReplica(ctx context.Context) error {
 	d.content.Lock()
 	defer d.content.Unlock()

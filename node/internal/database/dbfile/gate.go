@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised indicates that a transaction was rejected because this node has promised a candidate to
-// ignore the sender's epoch, which is lower than the candidate's.
+// ErrPromised indicates that a transaction was rejected because its sender's epoch is too old. During an
+// election, this node has promised a candidate with a higher epoch to ignore such senders.
 var ErrPromised = errors.New("a higher epoch was promised")
 
 // Gate stops transactions from an old primary during an election. Once a node has reported its positions to a
@@ -76,7 +76,8 @@ func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.
 	return ctx, func() { stop(nil); <-done }
 }
 
-// await blocks until a higher epoch is promised and returns true, or returns false if ctx is done first.
+// await returns true once [Gate.Promise] has been called with an epoch higher than the given one. It returns
+// false if ctx is done first.
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()

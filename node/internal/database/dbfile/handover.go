@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// captureWait limits how long a switchover waits for capture to resume on a writable database. Capture is
-// stopped while the file is being reopened or cannot be opened.
+// captureWait limits how long a switchover or shutdown waits for the capture of commits to resume on a writable
+// database. Capture is stopped while the file is being reopened or cannot be opened.
 const captureWait = time.Second
 
 // capturePollInterval is how often to check whether capture has resumed.
@@ -33,20 +33,24 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord describes a switchover, that is, a planned change of primary. Another node received every
-// commit that was made here between the times since and until. The field end is the position of the last
-// commit.
+// handoverRecord describes a switchover (a planned change of primary) away from this node. It stores the
+// position of this node's last commit, and the period during which this node accepted writes. Another node has
+// received every commit made here in that period.
 type handoverRecord struct {
-	end   walstream.Position
-	since int64 // [Clock] time at which this node, as primary, began to accept writes (the value of Database.ClosedAt).
-	// [Clock] time just before the database became read-only, or 0 if its files had been replaced. See
-	// [Database.IntactAt].
+	end walstream.Position
+	// since is the [Clock] time at which this node, as primary, began to accept writes.
+	since int64
+	// until is the [Clock] time just before the switchover made the database read-only. It is 0 if another
+	// program had removed or replaced the database's files, because commits to the new files were not
+	// replicated.
 	until int64
 }
 
-// IntactAt returns the current [Clock] time if the open files are still at the database's path. It returns 0
-// if the database is closed or its files were removed or replaced. Commits to replacement files are not
-// captured, so a switchover does not hand them to the next primary.
+// IntactAt checks that the open files are still at the database's path, and returns the [Clock] time of the
+// check. It returns 0 if the database is closed or its files were removed or replaced.
+//
+// A switchover uses that time to record up to when all local commits reached the next primary. Commits to a
+// file that has replaced the open one are not replicated.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -60,14 +64,15 @@ func (d *Database) IntactAt() int64 {
 	return now
 }
 
-// RecordHandover records that another node has everything that was committed here before the database was
-// fenced. until is the result of [Database.IntactAt] while the caller held the write lock.
+// RecordHandover records that a switchover has delivered all of this node's commits to another node. The
+// argument is the [Clock] time up to which that holds. The caller obtains it from [Database.IntactAt] while
+// holding the database's write lock.
 func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince returns the position at which a switchover handed the database to another node. It returns
-// false unless that switchover covers a commit that started at the given [Clock] time.
+// HandedSince reports whether a commit that started here at the given [Clock] time is known to have reached
+// another node in the last switchover. If so, it also returns the database's position at that switchover.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
@@ -76,11 +81,13 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	return h.end, true
 }
 
-// FenceHeld fences a database whose write lock the caller already holds. All commits must be in the log.
+// FenceHeld makes the database read-only for applications. The caller must hold the database's write lock, and
+// must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// ErrRevoked means that the wal-index was made unusable instead, which also blocks writers. The database
-		// stays registered with the guard until Fence has made it durably read-only.
+		// ErrRevoked is not a failure: the read-only flag could not be written, but invalidating the wal-index
+		// has locked writers out. The guard (the watchdog process) still lists the database as writable until
+		// Fence has made it durably read-only.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
@@ -91,9 +98,10 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 	return d.Guard.Closed(d.Name)
 }
 
-// UnfenceHeld makes the database writable again after an abandoned switchover. It works whether
-// [Database.FenceHeld] succeeded, failed or was never called, and even if the disk was too full for the
-// fence mark. It lifts a fence only if valid returns true.
+// UnfenceHeld makes the database writable again after a canceled switchover. It works whether
+// [Database.FenceHeld] succeeded, failed (for example on a full disk) or was never called. Before it undoes
+// FenceHeld, it asks the valid callback whether this node may still act as primary, and returns [ErrDeposed] if
+// not.
 func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()

@@ -14,14 +14,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Comparison records that the hosts are comparing their existing files of a new database, to choose the one
-// that the cluster starts from (see package initial). It is stored in the database's state directory until
-// this node has a log of the database, or there is nothing left to compare.
+// Comparison records that the cluster is still choosing a database's initial content. Several hosts may already
+// have a file for a database that is not replicated yet, so the primary compares those files and picks one (see
+// package initial).
+//
+// Each host stores the record in the database's state directory until replication starts there or nothing is
+// left to compare.
 type Comparison struct {
-	// Bootstrap is set if the comparison started when the cluster was created, not for a database that was
-	// added later.
+	// Bootstrap is set if the hosts began comparing their existing database files when the cluster was created.
+	// It is false for a database that was added later.
 	Bootstrap bool `json:"bootstrap,omitempty"`
-	// Hosts is the number of hosts that must have joined the cluster before the primary may choose a file.
+	// Hosts is the number of hosts that must have joined the cluster before the primary may choose which host's
+	// file becomes the database's initial content.
 	Hosts int `json:"hosts,omitempty"`
 	// Several is set once more than one host has reported a file that contains rows.
 	Several bool `json:"several,omitempty"`
@@ -29,9 +33,10 @@ type Comparison struct {
 
 // comparisonRecord is the content of comparison.json.
 type comparisonRecord struct {
-	Version int `json:"version"` // 0 if there is no record
+	Version int `json:"version"` // format version; 0 if comparison.json does not exist
 	Comparison
-	// Checksum is the checksum of this host's file as reported to the primary, or 0 if none was reported.
+	// Checksum is the checksum of this host's existing database file, as reported to the primary for comparison
+	// with other hosts' files. It is 0 if none was reported.
 	Checksum uint64 `json:"checksum,omitempty"`
 }
 
@@ -63,8 +68,9 @@ func (d *Database) readComparison() (r comparisonRecord, err error) {
 	return r, err
 }
 
-// updateComparisonLocked durably updates comparison.json, and creates it if necessary. It does nothing if
-// the database already has a log. The caller holds d.content.
+// updateComparisonLocked durably applies a change to comparison.json, which tracks the choice of the host whose
+// file a new database starts from. It creates the file if necessary. It does nothing if the database already
+// has a log. The caller holds the d.content mutex.
 func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -84,8 +90,8 @@ func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error 
 	return durable.WriteJSON(d.comparisonPath(), r, 0o600)
 }
 
-// Comparison returns the record of the hosts' ongoing comparison of their files for this new database, or
-// nil if there is none.
+// Comparison returns the stored state of the cluster's choice of the host whose existing file this database
+// starts from. It returns nil if no such choice is pending.
 func (d *Database) Comparison() (*Comparison, error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil, nil
@@ -97,21 +103,25 @@ func (d *Database) Comparison() (*Comparison, error) {
 	return &r.Comparison, nil
 }
 
-// RecordComparison durably records that the hosts are comparing their files for this new database. It does
-// nothing if the database already has a log.
+// RecordComparison durably records that the cluster is still choosing the host whose existing file this
+// database starts from. It does nothing if the database already has a log, which means that replication has
+// started.
 func (d *Database) RecordComparison(c Comparison) error {
 	defer d.LockContent()()
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
-// EndComparison removes comparison.json and releases the file's write lock.
+// EndComparison records that this host's database file is no longer being compared with those of other hosts.
+// It removes comparison.json and releases the file's write lock.
 func (d *Database) EndComparison() error {
 	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
 }
 
-// FreezeInitial takes the file's write lock, records that the file is being compared with those of other
-// hosts, and returns its description. The lock is held until the database is opened or [Database.Thaw] or
-// [Database.EndComparison] is called. The file is not read again while it stays locked and unchanged.
+// FreezeInitial prepares this host's existing database file for comparison with those of other hosts. It takes
+// the file's write lock, records the comparison, and returns the file's size, modification time and checksum.
+// The file is not read again while it stays locked and unchanged.
+//
+// Opening the database releases the lock, as do [Database.Thaw] and [Database.EndComparison].
 func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -121,8 +131,9 @@ func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	return file, d.updateComparisonLocked(func(r *comparisonRecord) { r.Checksum = file.Checksum })
 }
 
-// freezeLocked takes the write lock of the file at the path, computes its checksum, and stores both in
-// d.frozen. The caller holds d.content.
+// freezeLocked takes the write lock of a database file that is not replicated yet, so that the file stays
+// unchanged, and computes its checksum. It keeps the locked file and the checksum in d.frozen. The caller holds
+// the d.content mutex.
 func (d *Database) freezeLocked(ctx context.Context) error {
 	if d.opened != nil || !d.TXLog.Last(d.Name).IsZero() {
 		return fmt.Errorf("compare %s: it is already being replicated", d.Path)
@@ -144,8 +155,8 @@ func (d *Database) freezeLocked(ctx context.Context) error {
 	return nil
 }
 
-// frozenLocked reports whether d.frozen holds the write lock of the file at the database's path. If the
-// locked file was moved or overwritten, it releases the lock and returns false.
+// frozenLocked reports whether this node still holds the write lock that freezeLocked took on the database
+// file. If the file has been moved or overwritten since, it releases the lock and returns false.
 func (d *Database) frozenLocked() bool {
 	if d.frozen != nil && d.frozen.Stale() {
 		_ = d.thawLocked() // safe to ignore: nothing was written
@@ -167,10 +178,11 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison handles this host's own file after the primary has chosen another host's file as the
-// initial content of a new database. If the file matches a state of the cluster's database, it becomes the
-// replica. Otherwise it is renamed. A file that was never compared, or differs and has changed since the
-// comparison, is left alone.
+// ResolveComparison handles this host's own file after the primary has chosen another host's file as a
+// database's initial content. If the local file matches a current or earlier state of the cluster's database,
+// it becomes the replica. Otherwise it is renamed, unless it has changed since the hosts compared their files.
+//
+// A file that took no part in that comparison is left alone.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -188,10 +200,12 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 	return durable.Remove(d.comparisonPath())
 }
 
-// recogniseOrdinary checks whether the cluster's database once had the content of the unfenced file at the
-// path. If so, it starts the log at that position. It returns the file's checksum and keeps the file's
-// write lock. [Database.Settle] compares the file with the log again, so a write that slips in before the
-// fence is quarantined.
+// recogniseOrdinary checks whether an existing, writable database file has content that the cluster's database
+// once had. If so, it starts this node's log at the position of that content, which makes the file a replica.
+// It returns the file's checksum and keeps the file's write lock.
+//
+// An application may still manage to write before the file becomes read-only. [Database.Settle] compares the
+// file with the log again and quarantines such a write.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -202,8 +216,8 @@ func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup)
 	if err != nil || at.IsZero() {
 		return false, f.Checksum, err
 	}
-	// Fence only a file in WAL mode. Any other file must first be converted to WAL mode, and the fence would
-	// block that write.
+	// Mark the file read-only now only if it is in WAL mode. Any other file must first be converted to WAL
+	// mode, and the read-only flag would block that write.
 	if f.WAL() {
 		if err := f.SetMark(ctx, sqlitefile.MarkFenced); err != nil {
 			return false, f.Checksum, errors.Join(err, d.thawLocked())

@@ -21,8 +21,9 @@ const (
 // NewLimiter returns a Limiter with all slots free.
 func NewLimiter() Limiter { return make(Limiter, limiterSlots) }
 
-// Acquire waits for a slot and holds it until done is called. Seeds and repairs use it, because other nodes
-// serve only a few of them at a time.
+// Acquire waits until the Limiter admits another operation. The operation counts against the limit until the
+// caller calls the returned function. Downloads and repairs of replicas use Acquire, because other nodes serve
+// only a few such requests at a time.
 func (t Limiter) Acquire(ctx context.Context) (done func(), err error) {
 	if t == nil {
 		return func() {}, nil
@@ -35,8 +36,8 @@ func (t Limiter) Acquire(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// AcquireBriefly waits for a slot or until ctx is done. The slot is released by done, or automatically
-// after maxSlotHold.
+// AcquireBriefly waits until the Limiter admits another operation or ctx is done. The operation counts against
+// the limit until the caller calls the returned function, but at most for maxSlotHold.
 func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
 	back, err := t.Acquire(ctx)
 	if err != nil {

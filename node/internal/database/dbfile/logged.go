@@ -27,8 +27,8 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 		if d.Replica.Applied() != s.matched {
 			d.Replica.Settle(s.matched)
 		}
-		// If the checksum table is still out of date after applying the log, the table was lost or a repair was
-		// interrupted, so rebuild it.
+		// If the page checksums still do not match the end of the log, they were lost or a repair was
+		// interrupted. Rebuild them from the file.
 		if err = d.applyRest(ctx, s.last); err == nil && d.tableAt(s.last) == nil {
 			if err = d.Rescan(ctx); err == nil && d.tableAt(s.last) == nil {
 				err = apply.ErrChecksum
@@ -87,9 +87,9 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// RepairFromLog brings a replica with arbitrary content to the end of the log, using only the log. It
-// returns [ErrNotInLog] if pages are missing and [ErrAbsent] if no file is open; the caller then needs
-// another node.
+// RepairFromLog brings a replica with arbitrary content to the end of the log, using only the log. It returns
+// [ErrNotInLog] if the log lacks some of the needed pages, and [ErrAbsent] if no file is open. The caller must
+// then fetch the data from elsewhere.
 func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
 		return fmt.Errorf("roll %s forward: %w", d.Path, ErrAbsent)
@@ -110,7 +110,9 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	return nil
 }
 
-// logSuffices reports whether the log has every page in which the file differs from the end of the log.
+// logSuffices reports whether the log alone can repair the file, that is, whether it has the latest content of
+// every page that is wrong or outdated in the file. As a side effect, it recomputes the page checksums from the
+// file.
 func (d *Database) logSuffices(ctx context.Context) (bool, error) {
 	_, err := d.diffFromLog(ctx)
 	return err == nil, ignore(err, ErrNotInLog)

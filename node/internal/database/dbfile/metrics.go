@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// RecentlyActive reports whether this call, or another within the last [ActivityWindow], has seen the end of
-// the log move. Only the node's maintenance goroutine may call it.
+// RecentlyActive reports whether the database's log has changed within the last [ActivityWindow]. A change is
+// dated by the call that first notices it. Only the node's housekeeping goroutine may call RecentlyActive.
 func (d *Database) RecentlyActive() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
 		d.lastPolled, d.lastActive = pos, time.Now()
@@ -20,12 +20,12 @@ func (d *Database) RecentlyActive() bool {
 	return time.Since(d.lastActive) < ActivityWindow
 }
 
-// ActivityWindow is how long a database counts as active after a commit. Its WAL may still be checkpointed
-// during that time.
+// ActivityWindow is how long a database counts as active after a commit. Its statistics are refreshed more
+// often during that time, because its WAL may still be checkpointed.
 const ActivityWindow = 15 * time.Second
 
-// RefreshStats updates the metrics and the WAL size in the status. It does nothing if another goroutine
-// holds d.content.
+// RefreshStats updates the metrics, and the WAL size shown in the status. It does nothing if another goroutine
+// holds the d.content mutex.
 func (d *Database) RefreshStats() {
 	if !d.content.TryLock() {
 		return
@@ -49,8 +49,9 @@ type reportedStats struct {
 	hold    time.Duration // longest time that any capture has held the write lock
 }
 
-// updateMetricsLocked adds the new capture and replica statistics to the metrics. It must also be called
-// before either is closed. The caller holds d.content.
+// updateMetricsLocked updates the metrics with the work that d.capture and d.Replica have done since the last
+// call. Call it before closing either of them, or their latest counts are lost. The caller holds the d.content
+// mutex.
 func (d *Database) updateMetricsLocked() {
 	if c := d.capture; c != nil {
 		now, was := c.Stats(), d.reportedStats.capture

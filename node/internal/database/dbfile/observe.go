@@ -16,36 +16,41 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// samplePages is the number of pages to spot-check when a file probably still matches its state record.
+// samplePages is the approximate number of pages to spot-check when a file probably still has the expected
+// content.
 const samplePages = 16
 
 // observation is the result of inspecting a database file: the facts for [reconcile.Decide], plus the
 // details needed to perform the chosen step.
 type observation struct {
 	reconcile.Observation
-	// last is the end of the log. cut is the last logged position that is also in the cluster's history (its
-	// timeline).
+	// The last field is the end of this node's log. The cut field is the newest logged position that is also in
+	// the cluster's history. The two differ if a failover has discarded the log's last commits.
 	last, cut walstream.Position
-	commits   int                // Minimum number of application commits that the file has and the log lacks.
-	exact     bool               // Set if the commits field is an exact count, not only a lower bound.
-	matched   walstream.Position // log position that the file's content matches; zero if none was found
+	// commits is the number of application commits that the file has and the log lacks. It is 1 if the file may
+	// have such commits but they cannot be counted.
+	commits int
+	exact   bool               // Set if the commits field is an exact count, not an estimate.
+	matched walstream.Position // log position that the file's content matches; zero if none was found
 	// abandoned is set if lsnode has already given up the file's content and marked it for repair (see
 	// [apply.Replica.Forget]). That content need not be quarantined.
 	abandoned bool
 }
 
-// observe inspects the database file and returns the facts that [reconcile.Decide] needs. Reading a large
-// file is expensive, so it works from cheap checks to costly ones and stops as soon as the next step is
-// determined:
+// observe inspects the database file and returns the facts that [reconcile.Decide] needs. Reading a large file
+// is expensive, so it works from cheap checks to costly ones and stops as soon as the next step is determined:
 //
-//  1. The path: is the file missing, a placeholder, replaced since it was opened, or still being written?
-//  2. The state record and the fence mark (observeFile). Content is inspected only once the file is fenced,
-//     because it could otherwise change during the inspection.
-//  3. The content. observeWritten handles files that applications could write to, and observeReplica all
-//     others. Both prefer the WAL, the record and a sample of pages to a full scan (compareWithLog).
+//  1. The path. Is there no database yet, was the file replaced since it was opened, or is another program
+//     still writing it?
+//  2. This node's stored metadata about the file, and the read-only flag in the database header (observeFile).
+//     A writable file is not inspected further, because it could change during the inspection.
+//  3. The content. observeWritten handles files that applications could write to earlier, and observeReplica
+//     all others. Both avoid a full scan (compareWithLog) if the WAL, the metadata and a sample of pages
+//     suffice.
 //
-// observe has side effects: it opens the database, takes the write lock of a fenced file, and clears away
-// an unusable wal-index or a foreign file (see resetUnusable and openReplica).
+// observe has side effects. It opens the database and takes the write lock of a read-only file. It may also
+// remove an unusable wal-index (resetUnusable) or rename a file that is not this cluster's replica
+// (openReplica).
 func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation, err error) {
 	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.line), exact: true}
 	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, true, q.alone != nil, s.cut != s.last
@@ -60,8 +65,9 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 			}
 			return s, nil
 		case !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
-			// The file is unknown and still changing, so another program may be restoring a backup. Opening it now
-			// would create a WAL that conflicts with the backup's WAL.
+			// The file is not the one that this node last used at this path, and it is still changing. Another
+			// program may be restoring a backup. Opening the file now would create a WAL that conflicts with
+			// the backup's WAL.
 			s.Quiescent = false
 			return s, nil
 		}
@@ -82,17 +88,19 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 	return s, err
 }
 
-// matchesRecord reports whether the state record refers to the file that is at the path now.
+// matchesRecord reports whether this node's stored metadata for the database describes the file that is now at
+// d.Path, rather than an earlier file.
 func (d *Database) matchesRecord() bool {
 	r, err := d.record()
 	return err == nil && r.Mine
 }
 
-// observeFile fills in s from the state record and the fence mark of the open file and, if the file is
-// fenced, goes on to inspect its content.
+// observeFile fills in s from this node's stored metadata about the open file and from the read-only flag in
+// the database header. If the file is read-only, observeFile also inspects its content.
 //
-// A replica counts as fenced only if the mark is also in the main file. If another file was copied over the
-// replica, the old WAL still supplies a marked page 1, and only the main file reveals the change.
+// A replica counts as read-only only if the flag is also set in the main file, not just in the WAL. If another
+// file was copied over the replica, the old WAL still supplies a flagged header, and only the main file reveals
+// the change.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
@@ -105,7 +113,9 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		return err
 	}
 	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
-	if s.Fenced { // hold the write lock so that the file stays fenced
+	// If the file is marked read-only, also take its write lock, so that no other process can change it during
+	// the inspection.
+	if s.Fenced {
 		err = d.fenceWithin(ctx, q.limit)
 	}
 	switch {
@@ -117,13 +127,15 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 	return d.observeReplica(ctx, s)
 }
 
-// observeWritten inspects a fenced file that applications could write to earlier, typically that of a
-// former primary.
+// observeWritten inspects a file that is read-only now but that applications could write to earlier, typically
+// that of a former primary. It looks for commits that the log lacks.
 //
-// If the WAL continues from the last captured frame, and a sample of the pages beneath it matches the
-// checksum table, the remaining frames are genuine commits and can be counted without a scan. Otherwise the
-// whole file is compared with the log. If that finds no match and the WAL does not continue,
-// observeUnproven looks for weaker evidence.
+// A full scan can usually be avoided if two checks pass. The WAL must be the one from which the last logged
+// commit was captured, and a sample of the main file's pages must match their stored checksums. Any later
+// commits in that WAL are then genuine, and observeWritten just counts them.
+//
+// Otherwise it compares the whole file with the log. If the file matches no logged position and has a different
+// WAL, observeUnproven looks for weaker evidence.
 func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -149,7 +161,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				// The WAL has no application commits beyond the log, only possibly lsnode's own fence mark.
+				// The file matches the end of the log. Any later commits in the WAL are lsnode's own changes to
+				// the read-only flag in the database header.
 				s.Content = reconcile.AtLogEnd
 				return err
 			}
@@ -161,14 +174,16 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven handles a file whose WAL does not continue from the log. It gathers evidence that the
-// file is nevertheless this database plus newer commits. That happens when an application writes while
-// lsnode is stopped and then removes the WAL on exit.
+// observeUnproven handles a file whose WAL is not the one from which the last logged commit was captured. It
+// gathers evidence that the file is nevertheless the logged database plus newer commits. Such a file results if
+// an application writes while lsnode is stopped and then removes the WAL on exit.
 //
-// The file must once have held the whole log: either at a clean shutdown, or because the last transaction
-// was captured from this inode during the current boot, so that no power loss can have undone it. The
-// remaining checks matter only for a node that is about to become primary, and run only while they can
-// still change the outcome.
+// The main requirement is that the file once contained every logged commit. A clean shutdown at the end of the
+// log proves that. So does a last commit that was captured from this inode during the current boot, because no
+// power loss can have undone it.
+//
+// Only a node that is about to become primary gathers further evidence, such as the counters in the database
+// header. It stops once the outcome is determined.
 func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
@@ -188,12 +203,13 @@ func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *obs
 	return err
 }
 
-// observeReplica inspects a fenced file that only lsnode should have written to, although another program
+// observeReplica inspects a read-only file that only lsnode should have written to, although another program
 // may have bypassed SQLite.
 //
-// The effort depends on how far the recorded position can be trusted ([apply.Replica.Doubt]): it accepts
-// the record, checks a sample of pages, or scans the whole file. An external write or a mismatch in the
-// sample forces the scan.
+// The effort depends on how far the position that this node recorded for the file can be trusted
+// ([apply.Replica.Doubt]). observeReplica accepts that position, checks a sample of pages, or scans the whole
+// file. If the position is the end of the log, a write by another program or a mismatch in the sample forces
+// the scan.
 func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	at := d.Replica.Applied()
 	switch {
@@ -203,9 +219,9 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		// log to. The repair restarts the log instead.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// The file is behind the log. Trust its recorded position, unless a full scan is required (DoubtAll). The
-	// scan is needed after a power loss, for example: the file may then be ahead of its record, and replaying
-	// from the recorded position would move readers back in time.
+	// According to the position that this node recorded, the file is behind the log. Trust that position unless
+	// a full scan is required (DoubtAll), as after a power loss. The file may then be newer than the recorded
+	// position, and replaying the log from there would show readers older data.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -236,9 +252,11 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog scans the whole file and sets s.Content by looking up the file's checksum in the log. The
-// last argument says whether the checksum table matches the end of the log, so that individual pages can be
-// compared. A file that matches no position counts as having at least one uncaptured commit.
+// compareWithLog computes the checksum of the whole file, looks it up in the log, and stores the result in s. A
+// file that matches no logged position counts as having one commit that the log lacks.
+//
+// Set the known argument if the stored page checksums are up to date. compareWithLog then also detects damage
+// to individual pages.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -276,8 +294,9 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	return nil
 }
 
-// mismatchedPages compares up to the given number of pages of the main file with the checksum table, and
-// returns those that differ. The table must describe the database's current content.
+// mismatchedPages compares a sample of the main file's pages with their stored checksums, and returns the pages
+// that differ. The pages argument is the approximate sample size. The stored checksums must describe the
+// database's current content.
 func (d *Database) mismatchedPages(ctx context.Context, pages uint32) ([]uint32, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
@@ -304,8 +323,8 @@ func (d *Database) firstPageMatches(ctx context.Context, table *pagesum.Table) (
 	return err == nil && pagesum.Page(1, page1) == table.Get(1), err
 }
 
-// firstPage returns page 1 as readers see it, and the size of the database in pages. The file must be
-// fenced.
+// firstPage returns page 1 as readers see it, and the size of the database in pages. Writers must be locked
+// out.
 func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -316,13 +335,14 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is
-// stopped. If SQLite's schema cookie (its counter of schema changes) is this far ahead of the log, the file
-// comes from another primary or cluster: see [sqlitefile.RenewSchema].
+// maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is stopped.
+// SQLite counts schema changes in the schema cookie, and a new primary adds a large random amount to it after a
+// failover ([sqlitefile.RenewSchema]). If a file's cookie exceeds the last logged value by this much, the file
+// presumably comes from another primary or cluster.
 const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the change counter and schema cookie in the file's header could have
-// evolved from those in the log. SQLite never decreases them, so lower values indicate an old backup or
+// evolved from those in the log. SQLite normally only increases them, so lower values indicate an old backup or
 // another database.
 func (d *Database) countersPlausible() (bool, error) {
 	now, err := sqlitefile.CurrentDBHeader(d.File.Files())
@@ -357,13 +377,14 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 	return h, nil
 }
 
-// LastOnTimeline returns the last position of the database's log that is on the given timeline.
+// LastOnTimeline returns the newest position in the database's log that is also in the cluster's history, which
+// the line argument describes.
 func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// LastOnTimelineOf returns the newest position in the named database's log that is on the timeline and not
-// after the given position.
+// LastOnTimelineOf returns the newest position in the named database's log that is also in the cluster's
+// history, which the line argument describes. It ignores positions after the given one.
 func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})

@@ -34,23 +34,26 @@ func (d *Database) checkPath() error {
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
 const replacedFenceTimeout = 2 * time.Second
 
-// FenceReplaced makes an open file read-only after it was removed from its path or replaced. If the file has
-// commits that other nodes may lack, FenceReplaced also quarantines it. Those commits would otherwise be
-// lost, because closing the file deletes it and the log is not a complete database.
+// FenceReplaced makes the open database file read-only after another program has removed or replaced it. If the
+// file has commits that other nodes may lack, FenceReplaced also copies it into the quarantine directory. Those
+// commits could otherwise be lost: an unlinked file disappears once it is closed, and the transaction log is
+// not a complete database.
 //
-// It does nothing if the database has no log, and only logs failures. Afterwards, the caller must not use the
-// database except to close it.
+// It does nothing if the database has no transaction log. A failure causes only a warning. Afterwards, the
+// caller must not use the database except to close it.
 func (d *Database) FenceReplaced(ctx context.Context) {
 	if d.TXLog.Last(d.Name).IsZero() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	// Fence even a replica, which was read-only already. A process that opened the new file may be using the
-	// old WAL, and could keep writing to that WAL after it is unlinked.
+	// Lock writers out even if the old file is a read-only replica. A process that opened the new file at the
+	// same path may have picked up the old file's WAL. It could keep writing to that WAL even after the WAL is
+	// unlinked.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	// The fence mark could not be written, typically because the disk is full, so only the write lock blocks
-	// writers. Closing the file releases that lock, so make the wal-index unusable instead.
+	// If the read-only flag could not be written to the database header, typically because the disk is full,
+	// only the write lock blocks writers. Closing the file releases that lock. Invalidate the wal-index, so
+	// that writers stay locked out afterwards.
 	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
@@ -74,11 +77,13 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
-		s.commits, s.exact = 1, false // The commits could not be counted. Assume one, so that the file is quarantined.
+		// It is unknown whether the file has commits that the log lacks. Assume one, so that the code below
+		// saves the file in quarantine.
+		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// If this node is the only voter, no failover can discard its logged commits. Only the commits that the
-	// log lacks need quarantine then.
+	// If this node is the only voter, no failover can discard the commits in its log. In that case, quarantine
+	// the file only if it has commits beyond the end of the log.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -93,8 +98,8 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the newest log position, up to last, that other nodes are known to have. If the log
-// has no such position, it returns the start of the log.
+// replicatedUpTo returns the newest log position, up to the given one, that is known to be on a quorum or was
+// handed to another node in a switchover. If the log has no such position, it returns the start of the log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -106,7 +111,8 @@ func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	return d.TXLog.First(d.Name)
 }
 
-// RemoveStaleWAL unlinks the open file's WAL if another file has taken over the path. It logs a failure.
+// RemoveStaleWAL unlinks the -wal and -shm files if another program has removed or replaced the open database
+// file. SQLite would otherwise use them with a new file at that path. A failure causes only a warning.
 func (d *Database) RemoveStaleWAL() {
 	if err := d.File.RemoveStaleWAL(); err != nil {
 		d.Logger.Warn("cannot remove the replaced file's WAL; the new file may mix old and new pages",
@@ -114,8 +120,8 @@ func (d *Database) RemoveStaleWAL() {
 	}
 }
 
-// closeIfReplaced closes the database if its file or WAL was removed or replaced. The next open then finds
-// the new file and compares it with the log.
+// closeIfReplaced closes the database if its file or WAL was removed or replaced, or has become unusable.
+// [Database.Settle] can then open the file that is now at the path and compare it with the log.
 func (d *Database) closeIfReplaced(ctx context.Context) error {
 	if !d.IsOpen() {
 		return nil
@@ -134,10 +140,11 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	// Wait for the replacement to finish before calling Close, because Close stops locking writers out of the
-	// new file.
+	// Another program may still be copying a new file to the database's path. Wait for it to finish before
+	// calling Close, because Close lets applications access that file again.
 	waitErr := d.AwaitReplacement(ctx)
-	// The file's content may no longer be the replica's, so Close must not record it as clean.
+	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
+	// as an intact replica when it is next opened.
 	if err := errors.Join(d.Replica.Suspect(), d.Close(ctx)); err != nil {
 		return fmt.Errorf("close the replaced replica: %w", err)
 	}
@@ -145,8 +152,10 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 }
 
 // CheckTampering returns an error if the replica was replaced or overwritten. The caller must then call
-// [Database.Settle] again. The bool result is true if the caller should verify the whole file: another
-// program wrote to it, and CheckTampering found no damage but checked only some of its pages.
+// [Database.Settle] again.
+//
+// If another program has written to a large file, CheckTampering checks only a sample of its pages. If that
+// sample is intact, it returns true, and the caller should verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -165,12 +174,12 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	return false, err
 }
 
-// tamperCheckPages is the maximum number of pages that CheckTampering compares.
+// tamperCheckPages is the approximate number of pages that CheckTampering samples in a large file.
 const tamperCheckPages = 4096
 
-// fenceIfRowless fences the file and returns true if the file has no rows. Otherwise it returns false.
-// Files without rows are common: an application that starts on every host creates its tables wherever they
-// are missing.
+// fenceIfRowless makes the file read-only and returns true if the file has no rows. Such a file has no data to
+// preserve, so it can be overwritten with the replica. These files are common, because an application that
+// starts on every host creates its tables wherever they are missing.
 func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
@@ -179,7 +188,7 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	// Check again, because a writer may have inserted rows just before the fence.
+	// Check for rows again, because a writer may have inserted some just before the file became read-only.
 	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)
@@ -187,7 +196,8 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// Rowless reports whether the open database has no application rows.
+// Rowless reports whether the open database has no application rows. Rows in the tables of migration tools do
+// not count.
 func (d *Database) Rowless(ctx context.Context) (rowless bool, err error) {
 	conn, err := d.File.Conn(ctx)
 	if err != nil {
@@ -206,14 +216,16 @@ func (d *Database) CreatePlaceholder() error {
 	return apply.CreatePlaceholder(d.Path, d.Create.DefaultMode)
 }
 
-// Missing reports whether the path has no file, an empty file or a placeholder.
+// Missing reports whether the database does not exist on this node yet. That is the case if its file is
+// missing, is empty, or is only the empty read-only database with which lsnode reserves the path.
 func (d *Database) Missing() bool {
 	st, err := os.Stat(d.Path)
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
 // Unadopted reports whether the file has rows but is not replicated yet, that is, the database has no log. A
-// file that an application has locked exclusively is assumed to have rows.
+// file is assumed to have rows if an application has locked it exclusively, or if this node has locked it for
+// comparison with other hosts' files.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -227,7 +239,8 @@ func (d *Database) Unadopted(ctx context.Context) bool {
 		var err error
 		file, err = sqlitedb.Open(ctx, d.Path, sqlitedb.Options{Shared: d.Embedded})
 		if err != nil {
-			// A file that an application has locked cannot be checked, so assume that it has rows.
+			// A file that an application has locked exclusively cannot be read. Assume that it contains rows,
+			// so that it is not treated as an empty database.
 			reason := sqlitedb.Refused(err)
 			return reason == sqlitedb.Exclusive || reason == sqlitedb.NotWAL && !sqlitedb.Rowless(d.Path)
 		}

@@ -22,7 +22,8 @@ type Progress struct {
 	mu    sync.Mutex
 	state api.State
 	err   string
-	// Set while a new database waits for the cluster to settle which host's file it starts from.
+	// undecided is set while the cluster has yet to decide which host's existing file becomes the initial
+	// content of this database.
 	undecided     *Undecided
 	warning       string             // Warning shown in the status.
 	checkpointErr string             // error of the last checkpoint, if it failed
@@ -31,22 +32,27 @@ type Progress struct {
 	synced        walstream.TXID     // last commit known to be durable on a quorum
 	// Epoch and TXID of the last commit that is durable on a quorum. It never decreases.
 	committed        walstream.Position
-	committedChanged notify.Notifier    // notified when committed advances
+	committedChanged notify.Notifier    // notified when the committed position advances
 	tip              walstream.Position // newest known position of the primary
-	// A position that the primary reported before this replica had reached it. It serves to measure lag: once
-	// the replica reaches this position, it is known to be up to date as of markAt.
-	mark   walstream.Position
-	markAt time.Time // When the primary reported the position in mark.
-	// Latest time at which the primary is known to have had no commit that this replica lacks. Lag is measured
-	// from it.
+	// mark is a position of the primary that is used to measure lag. The replica was behind it when the primary
+	// reported it. Once the replica gets there, it counts as up to date as of the time of that report.
+	mark walstream.Position
+	// markAt is when the primary reported the position that is stored in the mark field.
+	markAt time.Time
+	// Current is the latest time as of which this replica is known to be up to date: it has every commit that
+	// the primary had then. Lag is measured from this time.
 	Current     time.Time
-	wal         int64           // WAL size in bytes
-	quarantined int             // number of quarantined commits
-	damaged     int             // number of damaged pages not yet repaired
-	copied      api.Progress    // Progress of the running seed, repair or restore; zero if unknown.
-	advanced    notify.Notifier // notified when visible changes
-	aheadOf     walstream.TXID  // The txid that was passed to the last call of AheadOfFor, which measures archive lag.
-	aheadSince  time.Time       // When AheadOfFor was first called with the txid in aheadOf.
+	wal         int64 // WAL size in bytes
+	quarantined int   // number of quarantined commits
+	damaged     int   // number of damaged pages not yet repaired
+	// copied is the progress of the running download, repair or restore of the replica, or zero if unknown.
+	copied   api.Progress
+	advanced notify.Notifier // notified when the position that local readers see changes
+	// aheadOf is the last archived commit, as of the last time that the archive was seen to be behind this
+	// database.
+	aheadOf walstream.TXID
+	// aheadSince is when the archive was first seen to be behind this database and at its current last commit.
+	aheadSince time.Time
 }
 
 func NewProgress() *Progress {
@@ -107,7 +113,8 @@ func (p *Progress) Expect(pos walstream.Position) {
 	p.applying = pos
 }
 
-// MaxVisible returns the newest position that a local reader may have seen.
+// MaxVisible returns the position that local readers see, or that of a newer transaction that is being applied.
+// Readers may already have seen that transaction.
 func (p *Progress) MaxVisible() walstream.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -147,8 +154,9 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// Keep the earlier position in p.mark until the replica has reached it. Otherwise a replica that is always
-	// slightly behind would never reach p.mark, and its lag would grow forever.
+	// Lag is measured against a remembered position of the primary (p.mark). Replace that position only after
+	// the replica has reached it. Otherwise a replica that is always slightly behind would never reach it, and
+	// its reported lag would grow forever.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -206,7 +214,7 @@ func (p *Progress) SetWarning(text string) {
 	p.warning = text
 }
 
-// SetCopied records the progress of a seed or repair.
+// SetCopied records the progress of a download, repair or restore of the replica.
 func (p *Progress) SetCopied(copied api.Progress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -220,9 +228,9 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns the time since it was first called with this txid. A call with a different txid restarts
-// the timer. Callers use it to measure archive lag: they pass the last archived commit while the database has
-// newer ones.
+// AheadOfFor returns how long the archive has been stuck behind this database. While the database has
+// unarchived commits, callers pass the last archived TXID. The result is the time since the first call with
+// that TXID, so it returns to zero when the archive advances.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -265,12 +273,12 @@ func (p *Progress) Readable() bool {
 	return !p.visible.IsZero() && p.state != api.StateSeeding && p.state.Replicated()
 }
 
-// lagLocked returns the time since the database last matched the primary's position. It is clamped to zero,
-// because Current may have been updated after the caller read the clock.
+// lagLocked returns the time since the replica was last known to be up to date (p.Current). The result is
+// clamped to zero, because that timestamp may have advanced after the caller read the clock.
 func (p *Progress) lagLocked(now time.Time) time.Duration { return max(0, now.Sub(p.Current)) }
 
-// LagMillis returns the replication lag in milliseconds. It returns -1 on the primary, and if the database
-// is not replicated, is being seeded, or has never caught up.
+// LagMillis returns the replication lag in milliseconds. It returns -1 on the primary. It also returns -1 if
+// the database is not replicated, is still being downloaded, or has never caught up.
 func (p *Progress) LagMillis(now time.Time) float64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -31,8 +31,9 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// It is not known yet which of the logged commits the cluster also has, so report only a lower bound. The
-	// entry then counts the commits that the log lacks, or 1 if there are none.
+	// It is not known yet how many of the file's logged commits the cluster lacks, so report only a lower
+	// bound. Count the commits that were never logged. If there are none, count one logged commit, so that the
+	// quarantine entry does not report zero.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -44,8 +45,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	// Not fatal: the commits are already quarantined. The earlier state only helps an operator to tell them
-	// apart from the cluster's later changes.
+	// The commits are already in quarantine, so a failure to also save the database's state before them is not
+	// fatal. That state only helps an operator to tell those commits apart from the cluster's later changes.
 	if err != nil {
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
@@ -87,7 +88,8 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	return count, exact
 }
 
-// setEntryTimes records in entry when the commits after cut were made, as far as that is known.
+// setEntryTimes fills in the timestamps of a quarantine entry, as far as they are known. They describe the
+// commits that follow the given position.
 func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
@@ -125,8 +127,8 @@ func (d *Database) RefreshQuarantined() {
 	d.Progress.SetQuarantined(sums[d.Name])
 }
 
-// ReportLostCommits logs an error if the log has commits after cut that are about to be discarded without
-// quarantine, because the database file was already gone when lsnode started.
+// ReportLostCommits logs an error if the logged commits after the given position are about to be discarded
+// without a copy in quarantine. That happens if the database file was removed while lsnode was not running.
 func (d *Database) ReportLostCommits(cut walstream.Position) {
 	last := d.TXLog.Last(d.Name)
 	lost := d.lostCommits(cut, last)
