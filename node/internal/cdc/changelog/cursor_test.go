@@ -14,7 +14,8 @@ func kept(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	return walstream.Position{Epoch: epoch, TXID: txid, Checksum: walstream.ChecksumFlag | walstream.Checksum(txid)}
 }
 
-// lost returns a position like kept but with another checksum, as for a commit that was lost in a failover.
+// lost returns the position of a commit that was lost in a failover. Its checksum differs from that of the
+// surviving commit with the same epoch and TXID.
 func lost(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	p := kept(epoch, txid)
 	p.Checksum |= 1 << 32
@@ -36,8 +37,9 @@ func (l positionLog) Floor(_ string, limit walstream.Position) (walstream.Positi
 	return walstream.Position{}, false
 }
 
-// TestResumeNeedsProof checks that a reader resumes only from a position in the change log's history, and gets
-// a Begin event otherwise.
+// TestResumeNeedsProof checks that a reader can resume only from a position that the change log can verify as
+// part of its history. From any other position, the reader must be told to start over with all rows (a Begin
+// event).
 func TestResumeNeedsProof(t *testing.T) {
 	l := &store{dir: t.TempDir()}
 	t.Cleanup(func() { dbtest.Must(t, l.close()) })

@@ -34,10 +34,10 @@ type Log interface {
 
 var _ Log = (*txlog.Log)(nil)
 
-// Database is the source database of a feed. It must be safe for concurrent use.
+// Database is the database whose row changes a [Feed] records. It must be safe for concurrent use.
 type Database interface {
-	// Final returns the latest position that is durable on a quorum, which no failover can undo, and a channel
-	// that is closed when that position advances.
+	// Final returns the position of the last commit known to be durable on a quorum, which no failover can
+	// undo. The returned channel is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
 	// CanPause reports whether the change log, while it has no readers, may stay at the given position instead
 	// of processing new transactions. That is safe only if other nodes have those transactions and the
@@ -52,7 +52,9 @@ type Database interface {
 
 // Config configures a [Feed].
 type Config struct {
-	Dir       string // holds the private copy and the change log; created if missing; required
+	// Dir holds the change log and the feed's private copy of the database. It is required, and the directory
+	// is created if it is missing.
+	Dir       string
 	Name      string // database name; required
 	Log       Log    // required
 	Database  Database
@@ -61,8 +63,8 @@ type Config struct {
 	KeepFor   time.Duration // retention limit by age; required
 }
 
-// Feed maintains the change log of one database. [Feed.Run] writes it, and any number of readers can call
-// [Feed.Follow] concurrently.
+// Feed maintains the change log (the durable log of row changes) of one database. [Feed.Run] writes the change
+// log, and any number of readers can call [Feed.Follow] concurrently.
 type Feed struct {
 	cfg   Config
 	ready chan struct{}         // closed once the change log is open
@@ -71,22 +73,29 @@ type Feed struct {
 	readers       atomic.Int64
 	readerArrived chan struct{} // buffered; wakes Run when a reader connects
 
-	// mu is held while a transaction is processed and while snapshot rows are read from the copy.
+	// mu is held while a transaction is turned into change events, and while the feed's private copy of the
+	// database is read or flushed.
 	mu      sync.Mutex
-	copy    *privateCopy       // the feed's private copy of the database, or nil while unavailable; guarded by mu
-	tracker *rows.Tracker      // derives row changes from page changes; guarded by mu
-	at      walstream.Position // position of the last transaction applied to the private copy; guarded by mu
-	// Timestamp for snapshot events: the time of the last processed commit or, before the first one, when the
-	// private copy was opened or created. Guarded by mu.
+	copy    *privateCopy  // the feed's private copy of the database, or nil while unavailable; guarded by mu
+	tracker *rows.Tracker // derives row changes from page changes; guarded by mu
+	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
+	// mu.
+	at walstream.Position
+	// time is the timestamp for the events that send a reader the existing rows. It is set when the feed opens
+	// or creates its private copy of the database, and then to the time of each processed commit. Guarded by
+	// mu.
 	time  time.Time
 	store *store // the change log on disk; set once, before ready is closed
 
 	// Only the goroutine that calls Run uses the remaining fields.
-	checkpointPos  walstream.Position // position at which the private copy was last synced
+	// checkpointPos is the position at which the feed's private copy of the database was last synced to disk.
+	checkpointPos  walstream.Position
 	checkpointTime time.Time
-	unsynced       int64         // bytes written to the copy since the last checkpoint
-	buffers        writerBuffers // Memory that is reused for encoding each transaction's events.
-	pendingSince   time.Time     // when the oldest unflushed transaction was processed; zero if none
+	// unsynced counts the bytes written to the feed's private copy of the database since that copy was last
+	// synced.
+	unsynced     int64
+	buffers      writerBuffers // Memory that is reused for encoding each transaction's events.
+	pendingSince time.Time     // when the oldest unflushed transaction was processed; zero if none
 }
 
 // New returns a Feed. It opens no files until [Feed.Run] is called.
@@ -96,22 +105,24 @@ func New(cfg Config) *Feed {
 }
 
 const (
-	// flushInterval is how long events may stay unsynced before the feed syncs them and writes their pages to
-	// the private copy.
+	// flushInterval is how long the feed buffers processed transactions. It then syncs their events to disk and
+	// writes their pages to its private copy of the database.
 	flushInterval = 200 * time.Millisecond
-	// flushBytes is the amount of pending page data that triggers an early flush.
+	// flushBytes is the amount of buffered database page data above which the feed flushes without waiting for
+	// flushInterval.
 	flushBytes = spoolMemory / 2
-	// The private copy is synced and its position recorded (a checkpoint) after checkpointInterval, or once
-	// checkpointBytes have been written to it.
+	// checkpointInterval is the time between checkpoints. In a checkpoint, the feed syncs its private copy of
+	// the database and records the copy's position. A checkpoint comes sooner if checkpointBytes have been
+	// written to the copy.
 	checkpointInterval = time.Minute
-	// pausePollInterval is how often an idle feed wakes up, to apply the retention limits and, if it is paused,
-	// to check whether it must resume.
+	// pausePollInterval is how often an idle [Feed] wakes up to apply the retention limits. A Feed that has
+	// paused because it has no readers also checks then whether it must resume.
 	pausePollInterval = time.Second
 	checkpointBytes   = 64 << 20
 )
 
-// checkpointRecord is the content of the checkpoint file. It describes the private copy as of its last
-// sync.
+// checkpointRecord is the content of the checkpoint file. It describes the feed's private copy of the database
+// at the time that copy was last synced to disk.
 type checkpointRecord struct {
 	Version  int                `json:"version"`
 	At       walstream.Position `json:"at"`
@@ -167,9 +178,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			// All transactions that are durable on a quorum are processed, so wait only for that position to
-			// advance. Newer transactions cannot be processed before then, and waking on every log append would
-			// slow the writer.
+			// The feed has processed all transactions that are durable on a quorum. It cannot process a newer
+			// one until that one is durable too, so do not wake on appends to the transaction log. Waking on
+			// every append would slow the writer.
 			grown = nil
 		}
 		f.publishState(nil)
@@ -241,7 +252,8 @@ func (f *Feed) open(ctx context.Context) error {
 	return nil
 }
 
-// install sets the feed's copy, tracker and position. The first call also unblocks waiting readers.
+// install makes the feed use the given private copy of the database, row tracker, position and commit time. The
+// first call also sets the change log and unblocks the readers that wait for it to open.
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
@@ -253,7 +265,7 @@ func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walst
 	}
 }
 
-// closeCopy closes the private copy. The change log stays open for its readers.
+// closeCopy closes the feed's private copy of the database. The change log stays open for its readers.
 func (f *Feed) closeCopy() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -285,8 +297,8 @@ func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, 
 	return n.At, n.PageSize, n.Pages, nil
 }
 
-// replay applies logged transactions to the private copy, without generating events. It starts after the
-// first position and ends at the second.
+// replay applies transactions from the transaction log to c, the feed's private copy of the database, without
+// generating events. It starts after the first given position and ends at the second.
 func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
 		return fmt.Errorf("the private copy is at %v, but the change log is at %v", from, to)
@@ -324,9 +336,11 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	return nil
 }
 
-// flush syncs the change log, writes the buffered pages to the private copy, and applies the retention
-// limits. It also checkpoints the copy (syncs it and records its position) if that is due or force is set,
-// unless the position is unchanged since the last checkpoint.
+// flush syncs the change log, writes the buffered pages to the feed's private copy of the database, and applies
+// the retention limits.
+//
+// If a checkpoint is due or the force argument is true, flush also syncs the copy and records its position. It
+// skips the checkpoint if the position has not changed.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -355,7 +369,8 @@ func (f *Feed) flush(force bool) error {
 	return f.checkpoint()
 }
 
-// checkpoint syncs the private copy and records its position. The caller must hold f.mu.
+// checkpoint syncs the feed's private copy of the database and records the copy's position in the checkpoint
+// file. The caller must hold f.mu.
 func (f *Feed) checkpoint() error {
 	if err := f.copy.sync(); err != nil {
 		return err
@@ -371,7 +386,7 @@ func (f *Feed) checkpoint() error {
 	return nil
 }
 
-// Remove deletes a feed's directory with its change log and private copy.
+// Remove deletes a feed's directory, which holds the change log and a private copy of the database.
 func Remove(dir string) error {
 	if err := os.RemoveAll(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove change log: %w", err)

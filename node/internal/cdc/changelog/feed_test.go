@@ -76,7 +76,8 @@ func TestFollow(t *testing.T) {
 					t.Errorf("%s had to begin %d times: %s", name, len(c.Begins), c.Begins)
 				}
 			}
-			// After the second consumer's snapshot, both streams must be identical.
+			// Once the second consumer has received the existing rows, both consumers must have received
+			// identical events.
 			from := slices.IndexFunc(wanderer.Stream, func(s string) bool { return strings.Contains(s, " "+Complete+" ") }) + 1
 			first := slices.Index(reader.Stream, wanderer.Stream[from])
 			if first < 0 || !slices.Equal(reader.Stream[first:], wanderer.Stream[from:]) {
@@ -150,9 +151,9 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 	return c.Log.Since(db, after)
 }
 
-// TestLogTooShort checks that transactions missing from the transaction log are recorded as one merged
-// transaction. A reader that had received only some of them, from another node, must start again with a Begin
-// event and all rows.
+// TestLogTooShort checks that the change log records transactions that are missing from the transaction log as
+// one merged transaction. A reader that stopped before those transactions continues normally. A reader that got
+// only some of them, from another node, must start over and receive all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -169,7 +170,8 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	// This consumer stops in the middle of the commits that the first feed will later merge into one.
+	// This consumer follows the second node through only the first 30 of 60 commits. The first node later
+	// records all 60 as one transaction, so the consumer cannot resume there.
 	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
@@ -203,8 +205,9 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.fixture.Snapshot(ctx)
 }
 
-// TestBeginsOnce checks that a transaction too large for the change log resets it exactly once, even if the
-// database file has not applied that transaction yet.
+// TestBeginsOnce checks that a transaction too large for the change log makes readers start over exactly once.
+// The change log restarts from a snapshot of the database, and here the first two snapshots predate that
+// transaction. Restarting from one of them would fail on the same transaction again.
 func TestBeginsOnce(t *testing.T) {
 	w := &laggingDB{fixture: newFixture(t)}
 	w.Commit(cdctest.Tables, false)

@@ -42,8 +42,8 @@ func (r *reader) warnUnknown() error {
 	return nil
 }
 
-// unknownTables returns the names that match no captured table. ok is false while the private copy is
-// unavailable.
+// unknownTables returns the names that match no table covered by the change log. ok is false if the schema
+// cannot be read because the feed's private copy of the database is unavailable.
 func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

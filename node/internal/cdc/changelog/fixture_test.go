@@ -17,7 +17,7 @@ type fixture struct{ *cdctest.Source }
 
 func newFixture(t *testing.T) *fixture { return &fixture{cdctest.New(t)} }
 
-// startFeed runs a feed in dir until the returned function is called.
+// startFeed runs a [Feed] in dir until the returned function is called or the test ends.
 func (w *fixture) startFeed(dir string) (*Feed, func()) {
 	return w.startFeedKeeping(dir, 7*24*time.Hour)
 }
@@ -47,7 +47,7 @@ type consumer struct {
 
 func newConsumer(t *testing.T) *consumer { return &consumer{Copy: cdctest.NewCopy(t)} }
 
-// errReached stops Follow once the target position is reached.
+// errReached is returned by a test's Follow callback to stop reading once the test has the events it needs.
 var errReached = errors.New("reached")
 
 // followUntil applies events from f until the consumer has every transaction up to the given position.

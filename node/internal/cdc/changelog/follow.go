@@ -27,12 +27,12 @@ const Start = "start"
 // heartbeat is the interval between heartbeat events.
 const heartbeat = 10 * time.Second
 
-// Follow calls send for every event after a starting point. The argument since gives that point: an event
-// ID, a bookmark, [Start], or "" for new events only. If tables is not empty, it selects the tables to
-// report. If the change log cannot continue from the starting point, the reader gets a [Begin] event and
-// then all rows.
+// Follow calls the send callback for every event after a starting point, which the since argument gives. The
+// starting point is an event ID, a bookmark (a string that identifies a commit), [Start], or "" for new events
+// only. If tables is not empty, it selects the tables to report. If the change log cannot continue from the
+// starting point, the reader gets a [Begin] event and then all rows.
 //
-// Follow returns when ctx is canceled or send returns an error. It also fails if the starting point is
+// Follow returns when ctx is canceled or the callback returns an error. It also fails if the starting point is
 // invalid, the change log is not ready in time, or the change log or a table cannot be read.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
 	return f.FollowFilter(ctx, since, Filter{Tables: tables}, send)
@@ -57,7 +57,9 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 	switch since {
 	case "":
 		r.id.at = f.store.position()
-		r.after = r.connected // The change log may lag, so also skip older transactions that it has yet to record.
+		// The reader wants only new events, but the change log may lag behind the database. Skip the
+		// transactions that committed before the reader connected, even if the change log records them later.
+		r.after = r.connected
 	case Start:
 		if err := r.startSnapshot("a snapshot of all rows was requested"); err != nil {
 			return err
@@ -84,7 +86,8 @@ var ErrNoLog = errors.New("the change log is not available yet")
 // ErrSince is returned by Follow when its since argument cannot be parsed.
 var ErrSince = errors.New("expected a change ID, a bookmark, or " + Start)
 
-// HasReaders reports whether any call to Follow is active.
+// HasReaders reports whether any call to Follow is reading the change log. A call that is still waiting for the
+// change log to open does not count.
 func (f *Feed) HasReaders() bool { return f.readers.Load() > 0 }
 
 // position returns the database position at the end of the change log.
@@ -101,15 +104,19 @@ type reader struct {
 	connected walstream.Position // The last position that was durable on a quorum when the reader connected.
 	send      func(Event) error
 	at        cursor
-	id        id // ID of the last event, or the starting point
+	// id is the reader's progress, in the form of an event ID. It also advances past transactions for which
+	// nothing is sent.
+	id id
 	// Transactions up to this position are skipped, because they committed before the reader connected.
 	after   walstream.Position
 	skipTxn bool // the current transaction is being skipped
 	head    head // header of the current transaction
-	// Number of events to skip at the start of the next transaction, because the consumer received them before
-	// it reconnected.
-	skip  int
-	sent  int // Number of events of the current transaction that the consumer has received, including before it reconnected.
+	// skip is the number of events to skip at the start of the next transaction, because the consumer was
+	// already past them when it reconnected.
+	skip int
+	// sent counts the current transaction's events that were sent, or that were skipped because the consumer
+	// resumed after them. If it stays zero, the event that ends the transaction is not sent either.
+	sent  int
 	event int // number of the last event read in the current transaction
 }
 
@@ -117,11 +124,12 @@ type reader struct {
 // position.
 const waitTimeout = 10 * time.Second
 
-// resume positions the reader after the given event. If the change log cannot continue from there, it
-// starts a snapshot.
+// resume positions the reader after the given event. If the change log cannot continue from there, resume
+// starts a snapshot, which sends the reader all rows.
 func (r *reader) resume(ctx context.Context, from id) error {
 	l := r.feed.store
-	// A bookmark from a recent commit can be ahead of the change log, so wait while the change log advances.
+	// The requested position can be that of a recent commit that the change log has not recorded yet. Wait for
+	// that commit as long as the change log keeps advancing.
 	for grown := l.grown(); from.at.Compare(l.position()) > 0; grown = l.grown() {
 		select {
 		case <-grown:
@@ -150,14 +158,16 @@ func (f *Feed) logged(pos walstream.Position) bool {
 	return ok && floor == pos
 }
 
-// startSnapshot moves the reader to the end of the change log and sends a Begin event with the given
-// reason. run then sends the rows.
+// startSnapshot prepares to send the reader all rows. It moves the reader to the end of the change log and
+// sends a Begin event with the given reason. [reader.run] then sends the rows.
 func (r *reader) startSnapshot(reason string) error {
 	r.at.close()
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	r.after = walstream.Position{} // Stop skipping transactions: the snapshot needs all changes from here on.
+	// No longer skip transactions that committed before the reader connected. The rows about to be sent may
+	// predate those transactions.
+	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
 		return err
@@ -165,8 +175,8 @@ func (r *reader) startSnapshot(reason string) error {
 	return r.send(Event{ID: r.id.String(), Type: Begin, Data: data})
 }
 
-// run sends the existing events and then waits for new ones. During a snapshot it alternates between
-// changes and chunks of rows.
+// run sends the events already in the change log, and then new events as they arrive. While it is sending the
+// existing rows of tables (a snapshot), it alternates between changes and chunks of rows.
 func (r *reader) run(ctx context.Context) error {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -196,7 +206,7 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// drain sends the entries up to end.
+// drain reads the change log up to the given cursor and sends the resulting events.
 func (r *reader) drain(ctx context.Context, end cursor) error {
 	for r.at.before(end) {
 		if err := ctx.Err(); err != nil {
@@ -247,7 +257,8 @@ func (r *reader) handleEntry(kind byte, data []byte) error {
 	return nil
 }
 
-// sendPart sends the events in an entryPart, which holds one per line.
+// sendPart sends the events that the reader needs from one entryPart, a change log entry that holds one event
+// per line.
 func (r *reader) sendPart(data []byte) error {
 	if r.skipTxn {
 		return nil
@@ -258,8 +269,8 @@ func (r *reader) sendPart(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The consumer got this event before it resumed. Count it, so that the closing Transaction event is still
-			// sent.
+			// The consumer resumed after this event, so do not send it. Count it as sent anyway, because the
+			// event that ends a transaction is sent only if the count is above zero.
 			r.sent++
 			continue
 		}
@@ -271,8 +282,9 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// Start a new snapshot without sending this event. If it were sent and the consumer then
-			// disconnected, the consumer would resume the obsolete snapshot from the event's ID.
+			// This event requires sending all rows again, so start a new snapshot instead of sending the event.
+			// The event's ID may hold the progress of an earlier snapshot, which is now obsolete. A consumer
+			// that reconnected with that ID would resume the obsolete snapshot.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

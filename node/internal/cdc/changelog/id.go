@@ -10,26 +10,28 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// id identifies an event on every node, by the bookmark of its transaction and its number within that
-// transaction. During a snapshot it also records the snapshot's progress. The text forms are:
+// id identifies an event on every node. It consists of the bookmark (a string that identifies a commit) of the
+// event's transaction, and the event's number within that transaction. While a reader is being sent the
+// existing rows (a snapshot), the id also records the snapshot's progress. The text forms are:
 //
-//	lsb1-…       the end of the transaction
-//	lsb1-…-17    its 17th event
-//	lsb1-…-0.17  the 17th event of a merged transaction that follows the bookmark
+//	lsb1-…          the end of the transaction
+//	lsb1-…-17       its 17th event
+//	lsb1-…-0.17     the 17th event of a merged transaction that follows the bookmark
 //	lsb1-…-17-6f726465-800000000000002a
-//	             event 17, during a snapshot that has read table "orde" up to rowid 42
+//	                event 17, during a snapshot that has read table "orde" up to rowid 42
 //	lsb1-…-0-746167-k0161
-//	             a snapshot that has read the WITHOUT ROWID table "tag" up to a key
+//	                a snapshot that has read the WITHOUT ROWID table "tag" up to a key
 //	lsb1-…-0-61--b_62_63
-//	             a backfill that has started table "a", with "b" and "c" to follow
+//	                a resend of some tables that has started "a", with "b" and "c" to follow
 //
-// A reader that disconnects inside a merged transaction resumes at the bookmark. On a node that has no merged
-// transaction there, the reader gets a [Begin] event.
+// A merged transaction is several transactions that one node recorded as one. A reader that disconnects inside
+// it receives it again from its start. If the reader reconnects to a node that recorded those transactions
+// separately, it gets a [Begin] event and all rows.
 type id struct {
 	at    walstream.Position
-	event int // event number, or 0 for the end of the transaction
-	// Event number within a merged transaction (several recorded as one), or 0. If set, the at field is the
-	// position before that transaction.
+	event int // event number within the transaction, or 0
+	// mergedEvent is the event's number within a merged transaction (several transactions recorded as one), or
+	// 0. If it is not 0, id.at holds the position that precedes the merged transaction.
 	mergedEvent int
 	scan        *scanPos // nil unless a snapshot is in progress
 }
@@ -48,7 +50,7 @@ func (i id) String() string {
 	return s
 }
 
-// String returns the snapshot's part of an event ID.
+// String encodes the progress of a snapshot as it appears in an event ID.
 func (p *scanPos) String() string {
 	s := hex.EncodeToString([]byte(p.table)) + "-"
 	if p.key != "" {

@@ -11,13 +11,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ingest processes the logged transactions up to the committed position. If the transaction log has a gap,
-// it compares the private copy with the database instead. It resets the change log if a transaction cannot
-// be converted to events.
+// ingest turns the logged transactions up to the given position into change events. If the transaction log has
+// a gap, ingest finds the changes by comparing the database with the feed's private copy of it. If a
+// transaction changes the page size, is too large or cannot be decoded, ingest restarts the change log from the
+// current database.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
-		// The local transaction log has not reached the committed epoch, so it may end with commits that a failover
-		// discarded.
+		// The last commit that is durable on a quorum is from an epoch that the local transaction log has not
+		// reached. The log may therefore end with commits that a failover discarded, so process nothing yet.
 		return nil
 	}
 	err := f.ingestLogged(ctx, committed)
@@ -54,9 +55,9 @@ func (f *Feed) ingestLogged(ctx context.Context, committed walstream.Position) e
 	return nil
 }
 
-// ingestTxn appends the events of txn to the change log and applies txn to the private copy. The argument
-// merged is true if txn stands for several transactions that are missing from the transaction log, and was
-// built by comparing pages.
+// ingestTxn appends the events of txn to the change log and applies txn to the feed's private copy of the
+// database. The merged argument is true if txn was built by comparing pages, to replace transactions that are
+// missing from the transaction log.
 func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,7 +101,8 @@ func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	return nil
 }
 
-// errDiverged means that a database snapshot was taken at a position that is not in the committed history.
+// errDiverged means that a database snapshot was taken at a position that the transaction log does not contain,
+// for example because a failover discarded that commit.
 var errDiverged = errors.New("the database reverted to an earlier position while being read")
 
 // awaitCommitted blocks until the given position is durable on a quorum. It returns errDiverged if the

@@ -17,15 +17,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// chunkBytes is the size of each read when comparing a snapshot with the private copy.
+// chunkBytes is the size of each read when a database snapshot is compared with the feed's private copy of the
+// database.
 const chunkBytes = 1 << 20
 
-// reset rebuilds the private copy from a snapshot of the database and restarts the change log there.
-// Readers receive the reason in a Begin event.
+// reset rebuilds the feed's private copy of the database from a new snapshot, and restarts the change log at
+// the snapshot's position. Readers receive the reason in a Begin event.
 //
-// If the parameter after is not zero, reset waits for a snapshot that is past that position. A lagging
-// follower could otherwise take its snapshot before the transaction that caused the reset, and then fail on
-// that transaction again.
+// If the given position is not zero, reset waits for a snapshot that is past it. A lagging follower could
+// otherwise take its snapshot before the transaction that caused the reset, and then fail on that transaction
+// again.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -82,8 +83,9 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 	}
 }
 
-// fill writes a snapshot into a new private copy. If the file system can clone the database file, only the
-// pages that differ are written.
+// fill writes the database snapshot s into c, the feed's new private copy of the database. If the file system
+// supports it, fill first clones the database file. It then writes only the pages in which the clone differs
+// from the snapshot.
 func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error {
 	shared := f.cfg.Database.Clone(c.file) == nil
 	if !shared {
@@ -104,7 +106,8 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 	})
 }
 
-// checkFreeSpace returns an error if the file system lacks space for a copy of the given size.
+// checkFreeSpace returns an error if the feed's directory lacks space for a database copy of the given size,
+// plus a small margin.
 func (f *Feed) checkFreeSpace(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
@@ -118,8 +121,8 @@ func (f *Feed) checkFreeSpace(bytes int64) error {
 	return nil
 }
 
-// compare calls the callback for each page of s that differs from the same page in the copy's file. It
-// skips the lock-byte page.
+// compare calls the callback for each page of the snapshot s that differs from the same page in the file of c,
+// the feed's private copy of the database. It skips SQLite's lock-byte page.
 func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
 	size := int(s.PageSize)
 	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))
@@ -150,10 +153,11 @@ func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func
 	return nil
 }
 
-// catchUpByDiff compares the private copy with the current database and records the difference as one
-// merged transaction. It is used when the transaction log has a gap.
+// catchUpByDiff bridges a gap in the transaction log. It compares the current database with the feed's private
+// copy of it, and records the difference in the change log as one transaction.
 func (f *Feed) catchUpByDiff(ctx context.Context) error {
-	// The comparison below reads the private copy's file, so write the buffered pages to it first.
+	// Write the buffered pages to the feed's private copy of the database first, because the page comparison
+	// below reads only the copy's file.
 	if err := f.flush(false); err != nil {
 		return err
 	}
@@ -194,6 +198,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	// Force a checkpoint, because after a crash these pages could not be replayed from the transaction log.
+	// Sync the feed's private copy of the database now. The pages just applied to it were found by comparison,
+	// so after a crash they could not be replayed from the transaction log.
 	return f.flush(true)
 }

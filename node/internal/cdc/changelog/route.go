@@ -6,12 +6,13 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/debezium"
 )
 
-// errRestart means that the reader can continue only with a new full snapshot.
+// errRestart means that the reader can continue only by receiving all rows again, in a new full snapshot.
 var errRestart = errors.New("restart the snapshot")
 
-// route returns the data to send to the consumer for an event of table, or nil to send nothing. It also
-// adjusts the progress of a running snapshot. If the event renames the table, the argument was holds the
-// previous name. route returns errRestart if the reader needs a new full snapshot.
+// route returns the data to send to the consumer for an event of the given table, or nil to send nothing. If
+// the reader is being sent existing rows (a snapshot), route also adjusts the snapshot's progress. The third
+// argument is the table's previous name if the event renames the table, and empty otherwise. route returns
+// errRestart if the reader needs all rows again.
 func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	if was != "" {
 		return r.routeRename(table, was, event)
@@ -21,33 +22,36 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// The snapshot has not reached this table yet and will include this change, so skip the event. One
-		// event must still be sent: a DROP TABLE during a backfill (a resend of some tables), because the
-		// consumer may still have the table's old rows.
+		// The snapshot has not reached this table yet, so the rows that it sends later will include this
+		// change. Skip the event, unless it is a DROP TABLE during a backfill (a resend of some tables). The
+		// consumer needs that drop, because it may still have the table's old rows.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
 		return nil, nil
-	// The table's rowids changed while the snapshot was reading it. The consumer cannot renumber a partial
-	// table, so send the table again.
+	// The table's rows got new rowids while they were being sent. The event does not list the new rowids: the
+	// consumer derives them by counting all rows. It has only some of the rows, so send the table again
+	// instead.
 	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
-	// The schema change may have reordered the rows, so read the table again from its start.
+	// The schema change may have reordered the rows of the table that is being sent, so send that table again
+	// from its start.
 	case kind == Schema && p.reading(table):
 		r.id.scan = p.enter(p.table)
 	}
 	return event, nil
 }
 
-// routeRename handles an event that renames a table. If the filter selects both names, it normally returns
-// the event unchanged.
+// routeRename returns the data to send for an event that renames a table, or nil to send nothing. If the
+// reader's filter selects both the old and the new name, the event is normally sent unchanged.
 //
-// If the filter selects only one name, or a backfill (a resend of some tables) involves either name, the
-// rename is split. routeRename returns a drop event if the old name is selected, and schedules a backfill if
-// the new name is selected.
+// The consumer cannot simply rename its table if the filter selects only one of the names. The same is true
+// while the rows of either name are due to be resent. In these cases routeRename returns a drop event for the
+// old name, if that name is selected. It also schedules sending all rows under the new name, if that name is
+// selected.
 //
-// It returns errRestart if a selected table is renamed during a full snapshot, or if the backfill queue is
-// full.
+// It returns errRestart if a selected table is renamed during a full snapshot, or if too many tables are queued
+// for resending.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {

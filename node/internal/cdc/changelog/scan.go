@@ -19,20 +19,23 @@ type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last primary key read from a WITHOUT ROWID table. For such a table, an empty key together
-	// with begun means that all rows have been read.
+	// key is the last primary key read from a WITHOUT ROWID table. If key is empty for such a table although
+	// the begun field is set, all of the table's rows have been read.
 	key rows.Cursor
 
 	backfill bool
-	queue    []string // Lower-case names of the tables that the backfill has not started.
+	// queue holds the lower-case names of the tables that a backfill (a resend of some tables) has not started
+	// yet.
+	queue []string
 }
 
-// maxQueueBytes limits the total length of the table names queued in a backfill, because event IDs contain
-// them. Beyond this limit the reader gets a full snapshot.
+// maxQueueBytes limits the total length of the table names that are queued for resending to a reader. The limit
+// keeps event IDs short: each ID lists the queued names, so that the reader can resume from it. Beyond the
+// limit, the reader gets all rows of all its tables instead.
 const maxQueueBytes = 160
 
-// pending reports whether the snapshot will read table but has not started it. Changes to such a table need
-// not be sent, because the snapshot includes them. p may be nil.
+// pending reports whether the snapshot has yet to start sending the rows of the given table. Row changes in
+// such a table need not be sent, because the snapshot will include them. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -43,17 +46,20 @@ func (p *scanPos) pending(table string) bool {
 	return rows.Fold(table) > p.table
 }
 
-// reading reports whether the snapshot is in the middle of table. p may be nil.
+// reading reports whether the given table is the one whose rows the snapshot is currently sending. p may be
+// nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
-// enter returns a snapshot position at the start of the given table, whose name must be in lower case.
+// enter returns a copy of p, the progress in sending existing rows, that is set to the start of the given
+// table. The table's name must be in lower case.
 func (p *scanPos) enter(table string) *scanPos {
 	queue := slices.DeleteFunc(slices.Clone(p.queue), func(name string) bool { return name == table })
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// including returns a snapshot position that continues p and also reads all of the given table. It returns
-// false if that requires a new full snapshot. p may be nil.
+// including returns a version of p, the progress in sending existing rows, under which all rows of the given
+// table are also sent. It returns false if that is possible only by starting over with all tables. p may be
+// nil.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -75,18 +81,21 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	return &next, size <= maxQueueBytes
 }
 
-// move summarizes the rows of one table that a transaction moved to lower rowids without changing them.
-// VACUUM or a table rebuild can do that if the primary key is not the rowid. Such rows have no events, but
-// a snapshot that reads in rowid order would miss them.
+// move summarizes the rows of one table that a transaction moved to lower rowids without changing their values.
+// VACUUM or a table rebuild can do that if the primary key is not the rowid. Such rows produce no events, so a
+// snapshot that is reading the table in rowid order could miss them.
 type move struct {
 	Table string `json:"table"`
-	From  int64  `json:"from"` // highest rowid that a moved row had before the move
-	To    int64  `json:"to"`   // lowest rowid that a moved row has after the move
+	// From is the highest old rowid among the rows to which the transaction gave lower rowids.
+	From int64 `json:"from"`
+	// To is the lowest new rowid among the rows to which the transaction gave lower rowids.
+	To int64 `json:"to"`
 }
 
-// after returns the snapshot position to use after the change log entry with header h. If that entry may
-// have moved an unread row to a rowid that the snapshot has passed, the position is rewound to include the
-// row. Reading rows twice is harmless. p may be nil.
+// after returns the progress from which a snapshot continues after the change log entry with header h. A
+// snapshot reads a table in rowid order, so it would miss an unread row that gets a rowid it has already
+// passed. If the entry may have caused that, the result is rewound to include the row. Reading rows twice is
+// harmless. p may be nil.
 func (p *scanPos) after(h head) *scanPos {
 	if p == nil || !p.begun || p.key != "" {
 		return p
@@ -107,10 +116,13 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
-// WithBackfill returns a starting point for [Feed.Follow] that resumes after the given event ID and also
-// sends the given tables again. For each table the reader gets a [Schema] event that creates it and then
-// its rows, interleaved with the changes. A [Complete] event follows the last table. The result is [Start]
-// if only a full snapshot can include the tables.
+// WithBackfill returns a starting point for [Feed.Follow] that resumes after the given event ID and also sends
+// the given tables again. For each table, the reader gets a [Schema] event with the table's definition,
+// followed by the table's rows. Ongoing changes are interleaved with those rows. A [Complete] event follows the
+// last table.
+//
+// If the tables cannot be added to the event ID, for example because their names are too long, WithBackfill
+// returns [Start]. The reader then gets all rows of all its tables.
 func WithBackfill(since string, tables ...string) (string, error) {
 	if since == Start {
 		return Start, nil

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// readRows and readBytes limit one snapshot chunk. The feed processes no transactions while a chunk is
-	// read.
+	// readRows and readBytes limit one chunk of the existing rows that are sent to a reader. A chunk ends once
+	// it reaches either limit. The feed processes no transactions while it reads a chunk.
 	readRows  = 1000
 	readBytes = 1 << 20
 )
 
-// snapshotChunk holds consecutive snapshot events, all read at the same point in the change log.
+// snapshotChunk is one batch of the events that send a reader the existing rows (a snapshot). All its rows are
+// read at the same point in the change log.
 type snapshotChunk struct {
 	end    cursor   // end of the change log at the time the rows were read
 	scan   *scanPos // snapshot progress after the chunk
@@ -27,20 +28,24 @@ type snapshotChunk struct {
 	events []snapshotEvent
 }
 
-// snapshotEvent is one event of a chunk, with the snapshot's progress after it.
+// snapshotEvent is one of the events that send a reader the existing rows of tables (a snapshot). Its scan
+// field says where the snapshot continues after this event.
 type snapshotEvent struct {
 	kind string
 	data []byte
 	scan *scanPos
 }
 
-// sendChunk reads the next snapshot chunk, sends the changes that precede it, and then sends its rows. A
-// change may arrive before the snapshot has reached its row. That is harmless if the consumer upserts,
-// because the snapshot later sends the row with that change applied.
+// sendChunk reads the next chunk of existing rows for a snapshot. It first sends the changes that were logged
+// before that read, and then the rows. A change may thus reach the consumer before the snapshot has sent the
+// changed row. That is harmless if the consumer upserts, because the snapshot later sends the row with that
+// change applied.
 func (r *reader) sendChunk(ctx context.Context) error {
 	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
-		select { // Wait for the private copy to be reopened or rebuilt. A rebuild restarts the snapshot.
+		// The rows come from the feed's private copy of the database, so wait for that copy to be reopened or
+		// rebuilt. After a rebuild, the reader gets all rows from the start.
+		select {
 		case <-r.feed.store.grown():
 			return nil
 		case <-time.After(time.Second):
@@ -57,7 +62,9 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		return nil // The changes just sent altered the snapshot's position, so this chunk is obsolete.
+		// The changes just processed affected which rows must be sent next, so discard the rows that were read
+		// before them.
+		return nil
 	}
 	for _, e := range next.events {
 		r.id.scan = e.scan
@@ -75,7 +82,7 @@ func (r *reader) sendChunk(ctx context.Context) error {
 // Completed returns the event that ends a snapshot, with the given ID.
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
-// errNoCopy means that the private copy is temporarily unavailable.
+// errNoCopy means that the feed's private copy of the database is temporarily unavailable.
 var errNoCopy = errors.New("the private copy is being created")
 
 // readChunk reads the next chunk of a snapshot, starting at the given position. It holds f.mu, so the rows
@@ -89,7 +96,7 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// Finish the partly read table first. A backfill may have queued other tables whose names sort before it.
+	// Finish the partly read table first, because tables that are queued for resending may sort before it.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err
@@ -108,7 +115,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	return out, nil
 }
 
-// readTable adds the rows of t that follow out.scan, until the chunk is full. The caller must hold f.mu.
+// readTable adds rows of t to the given chunk until the table ends or the chunk is full. It continues from the
+// progress recorded in the chunk. The caller must hold f.mu.
 func (f *Feed) readTable(out *snapshotChunk, source *debezium.Source, t *rows.Table) (err error) {
 	from := *out.scan
 	add := func(rowid int64, key rows.Cursor, row []rows.Value) (bool, error) {

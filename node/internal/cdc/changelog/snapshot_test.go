@@ -15,7 +15,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// series starts a statement that can select from c(i), which counts from 1 to n.
+// series returns a WITH clause that defines the table c(i), which holds the integers from 1 to n.
 func series(n int) string {
 	return fmt.Sprintf("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM c WHERE i<%d) ", n)
 }
@@ -29,7 +29,7 @@ func (w *fixture) awaitLogged(f *Feed) {
 	}
 }
 
-// read applies events from f until stop returns true.
+// read applies events from f to the consumer's database until the stop callback returns true.
 func (c *consumer) read(f *Feed, filter Filter, stop func(Event) bool) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), dbtest.Soon)
@@ -69,7 +69,8 @@ func (c *consumer) expect(w *fixture, begins int) {
 	}
 }
 
-// A snapshot must not miss rows that get lower rowids without changing.
+// A reader that is being sent a table in rowid order must not miss rows whose rowids drop in the meantime, as
+// in a table rebuild. The rows keep their values, so no change events report them.
 func TestSnapshotWhileRowsMove(t *testing.T) {
 	rebuild := "BEGIN; CREATE TABLE n(k TEXT PRIMARY KEY, v%s); INSERT INTO n SELECT * FROM s; DROP TABLE s; ALTER TABLE n RENAME TO s; COMMIT"
 	for name, script := range map[string]string{
@@ -103,9 +104,9 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// Change log entries written by earlier versions do not record which rows got new rowids, so after such an
-// entry a snapshot must read its current table again. After a newer entry, it keeps its position if no unread
-// row moved to a rowid that it has passed.
+// A snapshot, which reads a table in rowid order, must go back if unread rows may have received lower rowids.
+// Change log entries from earlier lsnode versions do not record rowid changes, so such an entry restarts the
+// current table. A newer entry leaves the snapshot's progress alone if its rowid changes cannot hide a row.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -136,8 +137,9 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// Event IDs from earlier lsnode versions must still work. An ID without a rowid means that the table is
-	// incomplete, so all its rows are sent. An ID with a rowid means that the table is complete.
+	// Event IDs from earlier lsnode versions must still work. They do not record a primary key for a WITHOUT
+	// ROWID table. An ID without a rowid stands for the start of the table, so all rows are sent. An ID with a
+	// placeholder rowid stands for the end of the table, so no rows are sent.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -180,8 +182,8 @@ func TestRenameAcrossFilter(t *testing.T) {
 	}
 }
 
-// While tables a and b are being sent again (a backfill), they are changed, dropped, renamed, altered or
-// vacuumed. The consumer must still end up with the correct rows.
+// A consumer must end up with the correct rows if tables change while they are being sent again (a backfill).
+// Here tables a and b are updated, dropped, renamed, altered or vacuumed during their backfill.
 func TestBackfill(t *testing.T) {
 	for _, script := range []string{
 		"DELETE FROM a WHERE v IN (2,9); UPDATE b SET v=0; INSERT INTO c VALUES(2)",
@@ -216,7 +218,8 @@ func TestWithBackfill(t *testing.T) {
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
 		{at + "-3", "A", at + "-3---b_61"},
-		// The running snapshot is at table "b", so it will reach "c" without a backfill.
+		// A snapshot of all tables, in name order, is at table "b". It will reach "c" anyway, so the ID does
+		// not change.
 		{at + "-0-62-", "c", at + "-0-62-"},
 		{at + "-0-62-", "a", Start},
 		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},
@@ -230,7 +233,8 @@ func TestWithBackfill(t *testing.T) {
 	}
 }
 
-// A reader whose segment is removed gets a Begin event and all rows, not an error.
+// A slow reader whose unread events were removed from the change log gets a Begin event and all rows, not an
+// error.
 func TestSlowReaderIsReset(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE t(v)", false)
@@ -253,8 +257,8 @@ func TestSlowReaderIsReset(t *testing.T) {
 	c.expect(w, 2)
 }
 
-// Events expire from disk even if nothing more is written. A consumer that has already received them
-// continues without a new Begin event.
+// Old events are removed from disk even if nothing more is written. A consumer that had already received the
+// removed events can resume without being sent all rows again.
 func TestEventsExpireWhileIdle(t *testing.T) {
 	w, dir := newFixture(t), t.TempDir()
 	w.Commit("CREATE TABLE t(v)", false)

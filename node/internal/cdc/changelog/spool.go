@@ -56,8 +56,8 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset empties the spool and invalidates the slices returned by read. It frees a large buffer that has
-// gone unused since the previous reset.
+// reset empties the spool and invalidates the slices returned by read. It keeps the spool's memory for reuse,
+// unless that memory is larger than 1 MiB and has not been written since the previous reset.
 func (s *spool) reset() {
 	if s.file != nil {
 		_ = s.file.Close() // the file is unlinked, so closing discards it

@@ -6,11 +6,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// State is the status of a feed.
+// State is the status of a [Feed] and its change log.
 type State struct {
 	At walstream.Position // position processed so far; zero if there is no change log yet
-	// Why the feed is not processing transactions: an error, or that its private copy is being created. Empty
-	// otherwise.
+	// Err says why the feed cannot process transactions, or is empty. The reason is an error, or that the feed
+	// is creating its private copy of the database.
 	Err   string
 	Bytes int64     // Size of the change log on disk.
 	Since time.Time // approximate start of the retained history

@@ -22,9 +22,12 @@ import (
 //
 //	length (4) | CRC-32C of kind and data (4) | kind (1) | data
 //
-// A transaction is an entryHead, one or more entryParts, and an entryEnd. If it moved rows (see [move]), the
-// entryHead is repeated with the moves before the entryEnd, and the entryParts may be missing. Recovery
+// A transaction is a header (entryHead), one or more batches of events (entryPart), and an entryEnd. Recovery
 // truncates an incomplete transaction at the end of the last segment.
+//
+// A transaction can give rows lower rowids without changing their values, which produces no events (see
+// [move]). Such a transaction has a header just before its entryEnd that describes the rowid changes. If it has
+// no events at all, it consists of only that header and the entryEnd.
 const (
 	entryMark       = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
 	entryReset      = 'A' // the change log restarts at a position; readers need all rows
@@ -38,23 +41,28 @@ const (
 	segmentSuffix   = ".changes"
 )
 
-// head is the JSON payload of entryMark, entryReset and entryHead.
+// head is the JSON payload of three kinds of change log entry: the start of a transaction (entryHead), a
+// position without events (entryMark), and a restart of the change log (entryReset).
 type head struct {
 	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
-	Post    walstream.Position `json:"post"`              // position after the transaction, or of the mark or reset
+	// Post is the position after the transaction. In an entry that is not part of a transaction, it is the
+	// position that the change log has reached.
+	Post walstream.Position `json:"post"`
 	// Commit time of the transaction or, in a segment's first entry, the segment's creation time. In Unix
 	// milliseconds.
 	Time int64 `json:"time,omitempty"`
-	// Merged is set if this entry stands for several transactions that were missing from the transaction log,
-	// and was built by comparing pages. Other nodes may have those transactions as separate entries.
+	// Merged is set if this change log entry was built by comparing database pages, because the node's
+	// transaction log no longer had the original transactions. Other nodes may have a separate change log entry
+	// for each of those transactions.
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is false in entries written by earlier versions, which did not record rows that moved to
-	// lower rowids.
+	// TracksMoves is true if the entry's writer records, in the Moves field, when unchanged rows get lower
+	// rowids. It is false in entries written by earlier lsnode versions.
 	TracksMoves bool `json:"tracks_moves,omitempty"`
-	// Rows that moved to lower rowids. Set only in a transaction's last entryHead.
+	// Moves summarizes, for each table, the rows that got lower rowids without a change to their values, as in
+	// a VACUUM. It is set only in the header that directly precedes the transaction's end.
 	Moves []move `json:"moves,omitempty"`
 }
 
@@ -74,11 +82,14 @@ type store struct {
 	buf  []byte   // entries not yet written to file
 	size int64    // size of the last segment, including uncommitted entries and buf
 	at   walstream.Position
-	// oldest is roughly when the first transaction in the last segment was written, or zero if there is none.
+	// oldest is roughly when the first transaction was written to the current segment file. It is zero if that
+	// file has no transaction yet.
 	oldest time.Time
 
-	mu        sync.Mutex
-	segments  []*segment         // oldest first, never empty; guarded by mu
+	mu sync.Mutex
+	// segments lists the files of the change log, oldest first. It is empty only in a new store, before the
+	// first call to rotate. Guarded by mu.
+	segments  []*segment
 	published walstream.Position // The position at the end of the change log, for readers; guarded by mu.
 	more      notify.Notifier    // Notified when entries are committed or a new segment starts.
 }
@@ -108,7 +119,7 @@ func openStore(dir string) (_ *store, err error) {
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
 			return nil, fmt.Errorf("open change log: unexpected file %s", name)
 		}
-		// The file is too short for one entry: a crash interrupted its creation.
+		// Remove a segment file that is too short for even one entry. A crash interrupted its creation.
 		if err := l.readSegmentHeader(f); errors.Is(err, io.EOF) && f.size < entryHeaderSize {
 			if err := os.Remove(name); err != nil {
 				return nil, err
@@ -157,8 +168,8 @@ func (l *store) readSegmentHeader(f *segment) error {
 
 var errCorrupt = errors.New("the change log is damaged")
 
-// recover opens the last segment for writing and truncates it after the last complete transaction, mark or
-// reset.
+// recover opens the last segment for writing. It truncates any incomplete transaction or damaged entry from the
+// end of that segment.
 func (l *store) recover() error {
 	last := l.segments[len(l.segments)-1]
 	file, err := os.OpenFile(l.path(last.no), os.O_RDWR, 0)
@@ -288,8 +299,9 @@ func (l *store) rollback() error {
 	return l.file.Truncate(l.size)
 }
 
-// mark commits an entry without events that advances the change log to the given position, unless it is
-// already there. This is needed because a transaction that produces no events may write no entry.
+// mark advances the change log to the given position by committing an entry without events. It does nothing if
+// the change log is already there. Transactions that produce no events usually leave no entry, so without mark
+// the change log's position would fall behind.
 func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil
@@ -308,8 +320,9 @@ func (l *store) sync() error {
 	return nil
 }
 
-// rotate discards any uncommitted entries and starts a new segment at the given position. The segment's
-// first entry is an entryReset if reason is not empty, and an entryMark otherwise.
+// rotate discards any uncommitted entries and starts a new segment at the given position. If reason is not
+// empty, the segment's first entry restarts the change log, so readers get all rows again. Otherwise that entry
+// only records the position.
 func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	next := &segment{no: 1, first: at, created: time.Now()}
 	if len(l.segments) > 0 {
@@ -352,9 +365,9 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 
 // expire applies the size and age limits. All entries must be committed before the call.
 //
-// Only whole segments can be removed, so expire starts a new segment once the first transaction in the
-// current one is older than age/8. An event is thus retained for about 9/8 of age at most, however little is
-// written.
+// Only whole segments can be removed. expire therefore starts a new segment once the current segment's first
+// transaction is older than 1/8 of the age limit. An event is thus retained for at most about 9/8 of the age
+// limit, even if little is written.
 func (l *store) expire(bytes int64, age time.Duration) error {
 	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
 		return err

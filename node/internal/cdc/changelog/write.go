@@ -17,7 +17,7 @@ const (
 	Renumbered  = "renumbered"  // the rows of a table without a primary key got new rowids
 	Transaction = "transaction" // end of a transaction
 	Begin       = "begin"       // a snapshot of all rows follows; discard all earlier data
-	Complete    = "complete"    // end of a snapshot or backfill: all requested rows have been sent
+	Complete    = "complete"    // all existing rows that the reader requested or needed have been sent
 	Warning     = "warning"     // a requested table does not exist; see Filter.WarnUnknown
 )
 
@@ -29,8 +29,8 @@ type writer struct {
 	source debezium.Source
 	begun  bool
 	table  *rows.Table
-	// The current table's name in the encoding that writeLine uses. It is cached for the table's later events,
-	// and nil until first use.
+	// names caches the JSON array of table names that writeLine puts in each event of the current table. It is
+	// nil until first use.
 	names  []byte
 	counts []debezium.Count
 	total  int
@@ -59,8 +59,8 @@ func newWriter(f *Feed, txn *walstream.Txn) *writer {
 	return w
 }
 
-// emit encodes one row or schema change. It skips internal tables, and buffers inserts and updates until
-// endTable, so that a table's deletes come first.
+// emit encodes one row or schema change. It skips the shadow tables in which virtual tables store their
+// content. It buffers inserts and updates until endTable, so that a table's deletes come first.
 func (w *writer) emit(e rows.Event) error {
 	if e.Table.Internal {
 		return nil
@@ -95,8 +95,9 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// moved records that an otherwise unchanged row of t got a lower rowid, where a running snapshot could miss
-// it. It ignores moves to higher rowids and rows of internal tables.
+// moved records that a row of t got a lower rowid without a change to its values. A reader that is receiving
+// the table in rowid order may already be past the new rowid, and would miss the row. moved ignores changes to
+// higher rowids, and the shadow tables of virtual tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return
@@ -108,7 +109,8 @@ func (w *writer) moved(t *rows.Table, from, to int64) {
 	m.From, m.To = max(m.From, from), min(m.To, to)
 }
 
-// writeChange appends a row event's sequence numbers and writes it.
+// writeChange numbers a row event within its transaction and within its table, and adds the event to the change
+// log.
 func (w *writer) writeChange(row []byte) error {
 	if n := len(w.counts); n == 0 || w.counts[n-1].Table != w.table.Name {
 		w.counts = append(w.counts, debezium.Count{Table: w.table.Name})
@@ -173,8 +175,9 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log. It writes nothing if the transaction produced no events
-// and moved no rows to lower rowids.
+// end commits the transaction to the change log. If the transaction produced no events, end normally writes
+// nothing. The exception is a transaction that gave unchanged rows lower rowids: readers that are receiving a
+// table in rowid order need to know that.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

@@ -22,8 +22,9 @@ var formFields = []struct {
 
 const beforeSuffix = "_before"
 
-// appendForms appends the members that describe value encodings to an unclosed "source" object. For an
-// event with only a before or an after image, pass the same list twice.
+// appendForms appends the JSON members that say how column values are encoded, such as "base64". b must end in
+// an event's "source" object that is not closed yet. The two slices describe the old and the new row. If the
+// event has only one row, pass its slice for both.
 func appendForms(b []byte, before, after []columnForm) []byte {
 	if len(before) == 0 && len(after) == 0 {
 		return b
@@ -51,8 +52,8 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 	return appendNames(nil, names)
 }
 
-// typesOf returns a JSON object that maps column names to storage classes. It includes only numbers written
-// as strings and text written as base64.
+// typesOf returns a JSON object that maps column names to SQLite storage classes. It lists a column only if the
+// value is a number that was encoded as a JSON string, or text that was encoded as base64.
 func typesOf(all []columnForm) []byte {
 	var types object
 	for _, c := range all {

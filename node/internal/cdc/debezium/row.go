@@ -39,8 +39,8 @@ func (s *Source) AppendRow(b []byte, e *rows.Event) []byte {
 	return s.appendTime(append(appendForms(b, before.forms, after.forms), '}'))
 }
 
-// appendTime appends the event's top-level "ts_ms". Debezium puts the time of processing there. This
-// package repeats the commit time, so that every node produces the same bytes.
+// appendTime appends the event's top-level "ts_ms". Debezium puts the time of processing there. This package
+// repeats s.Time instead, so that every node produces the same bytes for the same change.
 func (s *Source) appendTime(b []byte) []byte {
 	return strconv.AppendInt(append(b, `,"ts_ms":`...), s.Time.UnixMilli(), 10)
 }
@@ -53,7 +53,8 @@ func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	return append(b, `}}`...)
 }
 
-// End closes a row event that is not part of a transaction.
+// End is the closing brace for a row event that belongs to no transaction, such as a row read by a snapshot.
+// Other row events are closed by [AppendOrder].
 const End = `}`
 
 // append appends the "source" object without its closing brace.
@@ -67,7 +68,7 @@ func (s *Source) append(b []byte, table string) []byte {
 	return strconv.AppendUint(append(b, `,"commits":`...), s.Commits, 10)
 }
 
-// image is the before or after image of a row.
+// image holds a row's values either before or after a change.
 type image struct {
 	t     *rows.Table
 	row   []rows.Value

@@ -42,7 +42,8 @@ func longestFirst(columns []column) (indexes []int) {
 	return indexes
 }
 
-// omit returns a copy of columns in which the values at the given indexes are unavailable.
+// omit returns a copy of columns in which the values at the given indexes are replaced with the [Unavailable]
+// placeholder.
 func omit(columns []column, indexes []int) []column {
 	columns = slices.Clone(columns)
 	for _, i := range indexes {
@@ -51,8 +52,9 @@ func omit(columns []column, indexes []int) []column {
 	return columns
 }
 
-// WithoutColumns removes the columns for which drop returns true from both images of a row event, and from
-// the lists in "source". It leaves "key" as it is, and returns other events unchanged.
+// WithoutColumns removes the columns for which the drop callback returns true from a row event. It removes them
+// from the old row, the new row, and the members of "source" that describe value encodings. It leaves "key" as
+// it is. An event that is not a row event is returned unchanged.
 func WithoutColumns(event []byte, drop func(column string) bool) []byte {
 	e, ok := parseRow(event)
 	if !ok {

@@ -14,7 +14,8 @@ import (
 const (
 	// maxExactInt is the magnitude up to which JavaScript represents every integer exactly.
 	maxExactInt = 1 << 53
-	// maxValueBytes is the size limit for a text or blob value.
+	// maxValueBytes is the size above which a text or blob value is replaced with the [Unavailable]
+	// placeholder.
 	maxValueBytes = 8 << 20
 	// Unavailable is Debezium's marker for an omitted value. It replaces values that are too large.
 	Unavailable = "__debezium_unavailable_value"
@@ -23,9 +24,13 @@ const (
 // form describes how a value is encoded when its JSON alone is ambiguous, such as a blob written as a
 // base64 string. The zero form means that no description is needed.
 type form struct {
-	base64      bool   // a blob, or text that is not valid UTF-8
-	kind        string // "integer" or "real" for a number written as a string; "text" for base64-encoded text
-	unavailable bool   // replaced with [Unavailable]
+	// base64 is set if the value is base64-encoded, because it is a blob or text that is not valid UTF-8.
+	base64 bool
+	// kind is the value's SQLite storage class, if the JSON would suggest another. It is "integer" or "real"
+	// for a number encoded as a JSON string, "text" for base64-encoded text, and empty otherwise.
+	kind string
+	// unavailable is set if the value was too large and was replaced with the [Unavailable] placeholder.
+	unavailable bool
 }
 
 // appendValue appends v as JSON. Integers beyond ±2^53 and infinities become strings. Blobs and text with

@@ -7,10 +7,10 @@ import (
 	"slices"
 )
 
-// ErrBackfill means that a backfill was rejected.
+// ErrBackfill means that a request to resend tables to a receiver (a backfill) was rejected.
 var ErrBackfill = errors.New("cannot backfill")
 
-// backfillRequest asks a delivery to send tables again.
+// backfillRequest is a request to send all rows of some tables to a receiver again.
 type backfillRequest struct {
 	tables []string
 	saved  chan error // buffered; receives the result of saving the new offset
@@ -40,9 +40,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Reject the backfill if delivery is stalled to protect excluded columns. A backfill skips the table's
-	// undelivered events. If one of those renames an excluded column, the resent rows would reveal its values
-	// under the new name.
+	// Reject the backfill (a resend of tables) if delivery has stalled to avoid revealing values that the
+	// sink's options exclude. A backfill skips the table's undelivered events. If one of those renames an
+	// excluded column, the resent rows would reveal the column's values under the new name.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}
@@ -62,8 +62,8 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	}
 }
 
-// startBackfill adds a backfill of the given tables to the receiver's offset and saves the offset. The
-// delivery must not be reading the change log during the call.
+// startBackfill records in the receiver's offset that all rows of the given tables must be sent again, and
+// saves the offset. The delivery must not be reading the change log during the call.
 func (d *delivery) startBackfill(ctx context.Context, tables []string) error {
 	at, err := d.currentOffset().withBackfill(tables)
 	if err != nil {

@@ -31,8 +31,9 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	// Set while the next event cannot be sent because it might reveal an excluded table or column. Only the event
-	// handler uses this field.
+	// blocked is true while the next event is withheld because it might reveal values that the sink's options
+	// exclude, for example after a column is renamed. Only the callback returned by eventHandler uses this
+	// field.
 	blocked bool
 
 	mu      sync.Mutex
@@ -42,7 +43,8 @@ type delivery struct {
 	warning string    // a likely mistake in the sink's options that does not stop delivery; guarded by mu
 }
 
-// run delivers events until ctx is canceled. It interrupts the delivery for each backfill request.
+// run delivers events until ctx is canceled. For each request to resend tables (a backfill), it stops reading
+// the change log, saves the request in the offset, and resumes.
 func (d *delivery) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		following, interrupt := context.WithCancel(ctx)
@@ -80,8 +82,9 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow delivers the events after the given offset. It first saves that offset in the cluster state,
-// because the message IDs depend on it and the next primary must generate the same IDs.
+// follow delivers the events after the given offset. It first saves that offset in the cluster state. The IDs
+// by which the receiver detects duplicate messages include parts of the offset, and the next primary must
+// generate the same IDs.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -95,18 +98,19 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.selection.filter(), handle)
 }
 
-// eventHandler returns the callback that receives events from the change log and batches them. A batch is
-// one transaction, or part of a large one, so that a new primary resends identical batches and not merely
-// identical events.
+// eventHandler returns the callback that receives events from the change log and sends them in batches. A batch
+// never spans two transactions, so a new primary resends identical batches of changes and not merely identical
+// events.
 //
-// During an initial snapshot, three facts must be saved in the cluster state before the receiver acts on
-// them:
-//   - The receiver needs all rows. It discards its data on a begin event, so another node must not resume
-//     with changes only.
-//   - A table has started. Changes to later tables are suppressed during a snapshot, so a row deleted in
-//     the meantime could otherwise remain at the receiver forever.
-//   - All rows were sent. Changes have different IDs after the snapshot, so a node that resumed the
-//     snapshot would resend them as if they were new.
+// While the receiver is being sent all existing rows (a snapshot), the callback saves the offset in the cluster
+// state at three points:
+//   - Before the "begin" event, on which the receiver discards its data. The next primary could otherwise
+//     resume with changes only, and the discarded rows would never be sent.
+//   - Before the first row of each table. A snapshot omits changes to tables that it has not started. With an
+//     older offset, the next primary could omit the deletion of a row that the receiver already has.
+//   - Before the "complete" event, which ends the snapshot. Event IDs include the progress of a running
+//     snapshot. If the next primary resumed the snapshot, it would resend changes under other IDs, and the
+//     receiver would take them for new ones.
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
@@ -123,7 +127,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
 			err = d.persistOffset(ctx, at)
 			at.begins++
-			batch, size = nil, 0 // Drop the unsent events, because the receiver discards its data on a begin event.
+			// Drop the unsent events. A "begin" event tells the receiver to discard its data, because all rows
+			// are sent again.
+			batch, size = nil, 0
 		case changelog.Complete:
 			if err = flush(); err == nil {
 				at.id, at.complete = e.ID, true
@@ -152,9 +158,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// The send succeeded, so clear the delivery's error. The exception is a heartbeat (empty Type) while an
-		// event is blocked. Each retry starts with a heartbeat and then reaches the blocked event again, so the
-		// error still applies.
+		// Sending succeeded, so clear the delivery's error. Keep the error, however, if this is a heartbeat
+		// (empty Type) and the next event is withheld because it might reveal excluded values. Each retry
+		// starts with a heartbeat and then fails on that event again.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -179,8 +185,8 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// Back off after a failed save. Also back off if saves keep succeeding without storing this offset, as they
-		// can when the database was just unregistered.
+		// Back off after a failed save. A save can also succeed without storing this offset, for example if the
+		// database was just unregistered. Back off if that happens repeatedly, to avoid a busy loop.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}
@@ -213,7 +219,8 @@ func (d *delivery) deliver(ctx context.Context, messages []message) error {
 	}
 }
 
-// waitToRetry sleeps after an attempt that failed with err. failed counts the earlier failures.
+// waitToRetry sleeps after an attempt that failed with err. The delay grows with the given number of earlier
+// failures.
 func (d *delivery) waitToRetry(ctx context.Context, failed int, err error) {
 	backoff.Wait(ctx, retryDelay(d.sender.cfg.Wait, failed, err))
 }

@@ -16,17 +16,19 @@ import (
 // not exist.
 const ifExists = "-if-exists"
 
-// errExclusion means that delivery is suspended because it might reveal excluded values.
+// errExclusion means that delivery to a receiver is suspended, because it might reveal values that the sink's
+// options exclude.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion is an exclude-table or exclude-column option whose table or column must exist. If it does not
-// exist, the name is mistyped or was changed by a migration. Rows are then not safe to send, because they may
-// hold the values under another name.
+// exclusion is an exclude-table or exclude-column option whose table or column must exist in the database. A
+// missing table or column suggests that the name is mistyped or was changed by a migration. Rows are then not
+// safe to send, because they may hold the excluded values under another name.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
 
-// unmatched returns the error that suspends delivery when x matches no table or column.
+// unmatched returns the error for an exclude-table or exclude-column option x that matches nothing in the
+// database. The error suspends the sending of changes to the receiver.
 func (x exclusion) unmatched(why string) error {
 	option, name := "exclude-table", x.table
 	if x.column != "" {
@@ -53,12 +55,12 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent returns an error if e suggests that an excluded column was renamed. There are two signs: a row
-// that lacks the column, and a drop of the column's table. A table that is renamed and otherwise changed in
-// one transaction appears as a drop.
+// checkEvent returns an error if e suggests that an excluded column was renamed. One sign is a row that lacks
+// the column. The other is a drop of the column's table: if one transaction renames both a table and a column,
+// the change log reports a dropped table and a new one.
 //
-// Only exclusions that name a specific table are checked. The result depends only on the event, so it does
-// not matter how far the delivery lags.
+// Only exclusions that name a specific table are checked. The result depends only on the event, so it does not
+// matter how far the delivery lags.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -96,17 +98,19 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 	return false
 }
 
-// exclusionCheck decides whether events are safe to send, during one call to [Node.Follow].
+// exclusionCheck detects events that might reveal a table or column that the sink's options exclude. It holds
+// the state for one call to [Node.Follow].
 type exclusionCheck struct {
 	*delivery
-	// Set once the current schema has been read successfully. The check is repeated for each schema or begin
-	// event.
+	// current is true if the last attempt to read the database's schema succeeded. The schema is then read
+	// again only for an event that changes a table or restarts the stream.
 	current bool
 	hold    error // why rows must not be sent, according to the last schema check; nil if they may be
 }
 
-// check returns an error if sending e might reveal excluded values. An excluded table that does not exist
-// blocks only row events, so a database without rows causes no error.
+// check returns an error if sending e might reveal values that the sink's options exclude. If an option
+// excludes a table that does not exist, the name may be wrong, so check rejects row events. Other events still
+// pass, so a database that has no rows yet causes no error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -124,8 +128,9 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema checks that the tables and columns named in the sink's options exist in the latest schema,
-// and stores the result in c.
+// inspectSchema compares the sink's options with the database's latest schema. It sets c.hold if the schema
+// cannot be read or lacks the name in a required exclusion. It also warns about selected tables that do not
+// exist.
 func (c *exclusionCheck) inspectSchema() {
 	tables, err := c.sender.cfg.Node.Columns(c.database)
 	if c.current, c.hold = err == nil, nil; err != nil {
@@ -140,7 +145,8 @@ func (c *exclusionCheck) inspectSchema() {
 	c.warnMissingTables(tables)
 }
 
-// warnMissingTables reports the table= options that match none of tables, in the status and the log.
+// warnMissingTables warns, in the delivery's status and in the log, about table= options that match none of the
+// given tables.
 func (d *delivery) warnMissingTables(tables map[string][]string) {
 	missing := slices.DeleteFunc(slices.Clone(d.to.selection.tables), func(name string) bool {
 		_, ok := tables[name]
