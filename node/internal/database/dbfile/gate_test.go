@@ -33,7 +33,8 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 6: %v", err)
 	}
-	g.Promise(4) // A later call with a lower epoch must not let epoch 5 in again.
+	// A late promise for epoch 4 must not undo the promise for epoch 6, so epoch 5 stays rejected.
+	g.Promise(4)
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 4 late: %v", err)
 	}

@@ -11,9 +11,9 @@ import (
 
 const (
 	pathPollInterval = 50 * time.Millisecond
-	// replaceTimeout and overwriteTimeout limit the wait until another program has finished replacing or
-	// overwriting the file. replaceTimeout is shorter, because applications can write to a new file, which then
-	// may never stop changing.
+	// replaceTimeout and overwriteTimeout limit the wait for another program to finish replacing or overwriting
+	// the database file. replaceTimeout is shorter because a replacement file may never stop changing: it is
+	// not read-only yet, so applications can keep writing to it.
 	replaceTimeout   = 3 * time.Second
 	overwriteTimeout = 10 * time.Second
 )
@@ -35,8 +35,8 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-// pollPath blocks until the callback returns true or ctx is done. If [Database.holdPath] is in effect, it
-// locks writers out of each file that appears at the path meanwhile.
+// pollPath polls until the callback returns true or ctx is done. If [Database.holdPath] has started to protect
+// the database's path, each poll also locks writers out of any new file at that path.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

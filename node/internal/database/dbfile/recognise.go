@@ -10,11 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Recognise checks whether the unknown file at the path has exactly the content that the cluster's database
-// once had. The lookup callback finds that position by checksum. If so, the file becomes the replica and
-// catches up from there. Any other file is left unchanged.
+// Recognise adopts an existing file as the replica if the cluster's database once had exactly the same content,
+// and reports whether it did. The lookup callback maps the file's checksum to a position in the cluster's
+// history. An adopted file catches up from that position; any other file is left unchanged. Recognise does
+// nothing if this node already has a log of the database.
 //
-// This applies to a replica whose data directory was lost, and to an ordinary file that was copied to several
+// It is meant for a replica whose data directory was lost, and for an ordinary file that was copied to several
 // hosts.
 func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
@@ -43,7 +44,8 @@ func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known 
 	return true, d.beginLogAt(ctx, at, d.File.PageSize(), d.Table.PageCount())
 }
 
-// beginLogAt durably starts the log at the position of a recognised file.
+// beginLogAt durably starts the database's transaction log at the given position. The caller has verified that
+// the existing file has the content of that position.
 func (d *Database) beginLogAt(ctx context.Context, at walstream.Position, pageSize, pageCount uint32) error {
 	base := walstream.Header{Database: d.Name, Kind: walstream.KindBase, PageSize: pageSize, PageCount: pageCount,
 		Time: time.Now(), Post: at}

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// record returns the state record for the file at the database's path, whether or not the database is open.
-// The record stores the file's log position and whether applications may have written to it.
+// record returns the state record, which stores the database file's log position and whether applications may
+// have written to the file. The record is for the open file or, if the database is closed, for the file at its
+// path.
 func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -29,11 +30,13 @@ func (d *Database) record() (apply.Record, error) {
 	return r, err
 }
 
-// Contents of the "doubt" file, which earlier versions wrote while a database file could differ from its
-// log.
+// Values in the "doubt" file. Earlier versions of lsnode wrote that file to note that a database might differ
+// from its transaction log.
 const (
-	doubtWasPrimary = "reigned"   // applications could write to the file
-	doubtRepairing  = "repairing" // the file awaits repair, and needs no further quarantine
+	doubtWasPrimary = "reigned" // applications could write to the file
+	// doubtRepairing means that the database file awaits repair. Any commits worth saving are already in
+	// quarantine.
+	doubtRepairing = "repairing"
 )
 
 func (d *Database) doubtPath() string { return filepath.Join(d.Dir, "doubt") }
@@ -46,8 +49,9 @@ func (d *Database) doubt() (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// migrateDoubt reads the "doubt" file, which earlier versions wrote while a database could differ from its
-// log. It stores that fact in the state record and removes the file.
+// migrateDoubt converts and removes the "doubt" file, with which earlier versions noted that a database might
+// differ from its log. That information now goes into the state record, the file that stores the replica's
+// position.
 func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 	why, err := d.doubt()
 	if err != nil || why == "" {
@@ -81,9 +85,9 @@ func (d *Database) LacksReplica() bool {
 	return d.Missing() || err == nil && r.Mine && !r.Open && r.Position.IsZero()
 }
 
-// MoveUnrepairedAside renames a replica that still awaits repair, when its database is no longer replicated.
-// Otherwise a file that an operator later copies over it could be mistaken for the broken replica. The
-// database must be closed.
+// MoveUnrepairedAside renames a replica that still awaits repair. Call it after closing a database that is no
+// longer replicated. If the broken file stayed in place and an operator copied a good database over it, the
+// node could later mistake that database for the broken replica.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

@@ -24,17 +24,17 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 	return sqlitedb.Freeze(ctx, path, d.Embedded)
 }
 
-// ReplaceForeign renames a file that occupies the replica's path, as [Database.MoveAside] does, and fences
-// it first. An application can open the file at any moment up to the rename, and would otherwise keep
-// committing to the renamed file unnoticed. The fence is removed again if no process has the renamed file
-// open. The database must be closed.
+// ReplaceForeign makes room for the replica: it makes the unrelated file at the replica's path read-only, and
+// then renames it like [Database.MoveAside]. An application that opened the file just before the rename could
+// otherwise keep committing to it unnoticed. Afterwards, a file that was writable becomes writable again,
+// provided that no process can have it open. The database must be closed.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err
 	}
 	f, err := d.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
-		return d.MoveAside() // SQLite cannot open it, so it cannot be fenced
+		return d.MoveAside() // SQLite cannot open the file, so it cannot be made read-only.
 	}
 	if err != nil {
 		return fmt.Errorf("fence the file before renaming it: %w", err)
@@ -57,8 +57,9 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	return nil
 }
 
-// unfenceAside removes the fence mark from a renamed file by restoring the given header byte. It fails if a
-// process may have the file open.
+// unfenceAside makes a file writable again that was made read-only and then renamed to make room for the
+// replica. The mark argument is the original value of the header byte that makes a database read-only. It fails
+// if a process may have the file open.
 func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) error {
 	if d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
 		return errors.New("the application in this process may have it open")
@@ -99,7 +100,8 @@ func checkUnopened(path string) error {
 	}
 }
 
-// Retry count and interval for waiting until a starting child process has closed its inherited descriptors.
+// Retry count and interval for checking that no process has a file open. A child process that is just starting
+// still has copies of this process's descriptors, and briefly makes the file look open.
 const (
 	childRetries       = 5
 	childRetryInterval = 10 * time.Millisecond

@@ -1,9 +1,10 @@
 package dbfile
 
-// This file blocks writes to a file that has replaced a primary's database. The fence mark in the old file
-// does not affect connections that open the path again. The node cannot open the new file either, because
-// another program may still be copying it or its WAL. So the node locks clients out of any file at the path
-// until the path stops changing, and then writes the fence mark.
+// The code below blocks writes after another program has replaced a primary's database file. The read-only flag
+// in the old file's header does not affect connections that open the new file. The node cannot open the new
+// file as a database yet, because the program may still be copying the file or its WAL. So the node locks
+// clients out of any file at the path until the copying ends, and then sets the read-only flag in the final
+// file.
 
 import (
 	"context"
@@ -17,15 +18,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// replacement exists while a former primary locks writers out of any file that replaces its open database.
+// replacement is the state that a current or former primary uses to lock writers out of a new file at its
+// database's path.
 type replacement struct {
-	// Locks clients out of the new file. It is nil while the path has the original file, a placeholder or no
-	// file.
+	// lockout keeps clients out of the file that has replaced the open database. It is nil until such a file
+	// appears. A placeholder (an empty read-only database) needs no lockout.
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath starts locking writers out of any file that replaces the open database at its path, until the
-// database is closed. It does so only on a current or former primary whose database has a log.
+// holdPath protects the database's path in case another program replaces the file: writers are locked out of
+// the new file until the database is closed. It has an effect only on a current or former primary whose
+// database has a log.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -33,8 +36,9 @@ func (d *Database) holdPath(ctx context.Context) error {
 	return d.renewHold(ctx)
 }
 
-// renewHold locks writers out of the file that has replaced the open database at its path. If the path has no
-// file, it creates a placeholder. It does nothing unless [Database.holdPath] is in effect.
+// renewHold checks whether a new file has appeared at the open database's path, and locks writers out of that
+// file. If the path has no file, it creates an empty read-only database there. It does nothing until
+// [Database.holdPath] has started this protection.
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -49,7 +53,7 @@ func (d *Database) renewHold(ctx context.Context) error {
 	d.RemoveStaleWAL()
 	st, err := os.Stat(d.Path)
 	if errors.Is(err, fs.ErrNotExist) {
-		// Not an error if the directory was removed too.
+		// Ignore ErrNotExist, which means that the database's directory no longer exists.
 		return ignore(apply.CreatePlaceholder(d.Path, d.Create.DefaultMode), fs.ErrNotExist)
 	}
 	if err != nil || !st.Mode().IsRegular() || apply.IsPlaceholder(d.Path) {
@@ -60,13 +64,15 @@ func (d *Database) renewHold(ctx context.Context) error {
 	if r.lockout, err = sqlitedb.LockOut(ctx, d.Path, d.Embedded); err != nil {
 		return ignore(err, fs.ErrNotExist) // If the file has vanished again, the next call handles that.
 	}
-	// Also write the fence mark, because the lockout ends if this process dies.
+	// Also set the read-only flag in the file's header, because the locks that keep writers out end if this
+	// process dies.
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath undoes [Database.holdPath]. If a database file was locked out and is still at the path,
-// releasePath records that applications may have written to it, and writes the fence mark. The database
-// must be closed, because the state record describes only one file.
+// releasePath stops locking writers out of a new file at the database's path, which [Database.holdPath]
+// started. If that file is a database and is still there, releasePath first records it as possibly modified by
+// applications, and makes it read-only. The old file must already be closed, because the new file's record
+// overwrites the old file's.
 func (d *Database) releasePath() error {
 	r := d.replacement
 	if d.replacement = nil; r == nil || r.lockout == nil {
@@ -79,13 +85,15 @@ func (d *Database) releasePath() error {
 	return errors.Join(err, d.endLockout(r.lockout), r.lockout.Close())
 }
 
-// fenceDisplaced locks writers out of both the open file and the file that has replaced it. It returns an
-// error if a write transaction on the open file does not end in time. The database must then stay open for
-// the next attempt.
+// fenceDisplaced blocks writes to both the open database file and the new file that has replaced it at its
+// path. It returns an error if a write transaction on the open file does not end in time. The caller must then
+// keep the database open and retry, because the old file is no longer reachable by its path.
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-	} else if err != nil { // Continue and fence the old file. pollPath retries locking the new one.
+		// Writers are not locked out of the replacement file yet, which a later poll retries. Continue, so that at
+		// least the replaced file becomes read-only.
+	} else if err != nil {
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
@@ -93,5 +101,7 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	return nil // Ignore errors other than a timeout: the caller calls FenceReplaced next, which fences again.
+	// Ignore a fencing error other than a timeout: the caller's next step, FenceReplaced, tries again to make
+	// the file read-only.
+	return nil
 }

@@ -1,13 +1,15 @@
 package dbfile
 
-// This file handles a database file that is still at its path while its WAL or wal-index is unusable: the -wal or -shm
-// was removed, truncated or overwritten, or the file was emptied, which makes SQLite delete the WAL. The read-only mark
-// does not reach every connection then, so the node
+// This file handles a database file that is still at its path, but whose WAL or wal-index is unusable. That
+// happens if the -wal or -shm file is removed, truncated or overwritten. It also happens if the database file
+// is emptied, which makes SQLite delete the WAL. The node normally blocks writes by committing a read-only flag
+// to page 1, but some connections would not see that commit now. So the node
 //
-//  1. revokes the wal-index, which locks out existing and new connections,
+//  1. invalidates (revokes) the wal-index, which locks out existing and new connections,
 //  2. waits until no program is changing the file,
 //  3. quarantines commits that only the old WAL has,
-//  4. marks the file itself and unlinks the index, or renames the file if it is not a database.
+//  4. writes the read-only flag directly to the database file, or renames the file if it is not a database,
+//  5. unlinks the wal-index, so that clients can connect again.
 //
 // The file is then compared with the log like any file that was replaced.
 
@@ -25,13 +27,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusable is the state of an open database whose clients are locked out because its WAL or wal-index is
-// unusable. It exists until the database is closed.
+// unusable holds the recovery state of an open database whose WAL or wal-index was removed or damaged. All
+// clients stay locked out until the database is closed.
 type unusable struct {
 	lockout *sqlitedb.Lockout
 	emptied bool // The file was found empty, so the old WAL must not be used with whatever is copied into it next.
-	// Set if this node is the only voter. It then keeps all logged commits, so only commits that the log lacks
-	// need quarantine.
+	// sole is set if this node is the only voter. No failover can discard its logged commits, so recovery
+	// quarantines the file only if it has commits that the log lacks.
 	sole bool
 }
 
@@ -54,8 +56,9 @@ func (d *Database) lockOut(ctx context.Context) error {
 	return nil
 }
 
-// needsLockout reports whether the open file is still at its path while its WAL or wal-index has become
-// unusable. It is false if the database is closed or has no log.
+// needsLockout reports whether clients must be locked out because the open database's WAL or wal-index is
+// unusable. It is false if the database file itself has left its path, or if the database is closed or has no
+// transaction log.
 func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
@@ -98,9 +101,9 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable recovers a closed database whose WAL or wal-index is unusable, for example because the guard
-// process invalidated the index to lock writers out. Commits in a removed WAL cannot be quarantined here,
-// because this process does not have that WAL open.
+// resetUnusable recovers a closed database whose WAL or wal-index is unusable. For example, the guard (the
+// node's watchdog process) may have invalidated the wal-index to lock writers out. If the WAL was deleted, its
+// commits cannot be quarantined, because this process has no open descriptor to read them from.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -147,12 +150,14 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets clients open the database again, by unlinking the wal-index that was made unusable.
-// Before that, it renames the file if it is not a database, or fences a WAL-mode file that the state record
-// refers to. Any other file stays unfenced until [Database.markDirty] has handled it.
+// endLockout lets clients open the database again, by unlinking the wal-index that was invalidated to lock them
+// out. First it handles the locked file, if that is still at its path:
+//   - A file that is not a database is renamed.
+//   - A WAL-mode file that this node has recorded as its own is made read-only.
+//   - Any other file is left as it is, until [Database.markDirty] has handled it.
 //
-// The database must be closed. If the state record refers to this file, it must say that applications may
-// have written to it.
+// The database must be closed. If the file is the node's own, the caller must already have recorded that
+// applications may have written to it.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -169,14 +174,14 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Tell the guard process that the database is no longer writable. Otherwise, when this node next holds the
-	// write lock, the guard would conclude that the node hangs.
+	// Tell the guard (the node's watchdog process) that the database is no longer writable. Otherwise the guard
+	// would keep trying to make it read-only, and could kill this node as hung for holding the write lock.
 	return d.Guard.Closed(d.Name)
 }
 
-// readMark returns the fence mark byte of page 1 as clients see it. If the byte is unreadable even after
-// SQLite has recovered the wal-index, and the database has a log, readMark revokes the index and returns an
-// error that wraps [sqlitefile.ErrRevoked].
+// readMark returns the byte of the database header that says whether the file is read-only, as clients see it.
+// If the byte cannot be read and the database has a log, readMark locks clients out by invalidating the
+// wal-index. An error that wraps [sqlitefile.ErrRevoked] reports that lockout.
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {

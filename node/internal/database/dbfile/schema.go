@@ -10,17 +10,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RenewSchema ships and applies a transaction that makes every connection on every node reload the schema,
-// and returns its header. It does so by changing the schema cookie, SQLite's counter of schema changes. The
-// replica must contain the whole log. If the file is already writable, RenewSchema does nothing and returns
-// last, the log's newest header.
+// RenewSchema makes every connection on every node reload the schema. It ships and applies a transaction that
+// changes the schema cookie, SQLite's counter of schema changes, and returns that transaction's header. The
+// file must already contain all logged transactions, and the last argument is the newest one's header. If
+// applications can already write to the file, RenewSchema does nothing and returns that header.
 //
 // This is needed because a failover may have lost schema changes. If the cookie later reached the same value
 // again, a connection that cached the lost schema would use it for different tables.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// Take the write lock if this node does not hold it. That happens, for example, when it has reopened the
-	// database after capture failed to start.
+	// Take the write lock if this node does not hold it yet. The node lacks the lock if, for example, it has
+	// reopened the database after capture failed to start.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

@@ -14,10 +14,12 @@ func (d *Database) FlushShared(ctx context.Context) (walstream.Position, error) 
 	return d.flushes.do(ctx, d.Flush)
 }
 
-// sharedFlush collects the callers of the next flush. The zero value is ready to use.
+// sharedFlush lets concurrent callers share one call to [Database.Flush]. The zero value is ready to use.
 type sharedFlush struct {
-	mu   sync.Mutex
-	next *flushResult // the flush that has not started yet, or nil; guarded by mu
+	mu sync.Mutex
+	// next is the result of the upcoming flush, which new callers can still share. It is nil if no flush is
+	// about to start. Guarded by mu.
+	next *flushResult
 }
 
 type flushResult struct {
@@ -26,7 +28,8 @@ type flushResult struct {
 	err  error
 }
 
-// do returns the result of a call to flush that started after do was called.
+// do returns the result of a call to flush that started after do was called. Concurrent callers may share that
+// call.
 func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walstream.Position, error)) (walstream.Position, error) {
 	s.mu.Lock()
 	r, leads := s.next, s.next == nil
@@ -37,7 +40,9 @@ func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walst
 	s.mu.Unlock()
 	if leads {
 		defer close(r.done)
-		runtime.Gosched() // Let the other runnable callers join. A flush is too short to wait for a timer.
+		// Yield, so that other runnable goroutines can call do and share this flush. Sleeping instead would
+		// take longer than the flush itself.
+		runtime.Gosched()
 		s.mu.Lock()
 		s.next = nil
 		s.mu.Unlock()
@@ -49,7 +54,8 @@ func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walst
 	case <-ctx.Done():
 		return walstream.Position{}, ctx.Err()
 	}
-	// The shared flush ran with another caller's context, which may have been canceled. Retry with this caller's.
+	// Another goroutine ran the flush with its own context, whose cancellation may have caused the error. Retry
+	// with this caller's context.
 	if r.err != nil {
 		return flush(ctx)
 	}

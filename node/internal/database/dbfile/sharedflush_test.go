@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A shared flush always includes the caller's own commit.
+// When concurrent writers share one flush, each writer gets a position that includes its own commit.
 func TestSharedFlushIncludesOwnCommit(t *testing.T) {
 	var (
 		s       sharedFlush

@@ -1,8 +1,8 @@
 package dbfile
 
-// This file handles a sole voter whose database file no longer matches its log. The node accepts the
-// database file as it is, with two exceptions: commits that went missing with the WAL are restored from the
-// log, and a malformed file is not shipped.
+// This file handles a one-voter cluster whose database file no longer matches its transaction log. The node
+// accepts the file as it is, with two exceptions: commits that went missing with the WAL are restored from the
+// log, and a corrupt file's changes are not logged or archived.
 
 import (
 	"context"
@@ -16,20 +16,24 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LostWAL reports whether the open file is still at its path, and not empty, while its WAL or wal-index has
-// become unusable.
+// LostWAL reports whether the open database's WAL or wal-index has become unusable. It is false if the database
+// file itself was emptied or has left its path, or if the database has no log.
 func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
 
-// RestoreLostWAL recovers a sole voter's database for which [Database.LostWAL] is true. It locks out the connections
-// that use the old WAL, restores that WAL's commits from the log, and makes the database writable again if valid
-// returns true. A file that was overwritten meanwhile keeps its content. Capture must be closed.
+// RestoreLostWAL recovers a database whose WAL is lost ([Database.LostWAL]) on a node that is the only voter.
+// It locks out the connections that use the old WAL, and restores that WAL's commits from the log. A file that
+// was overwritten meanwhile keeps its content instead. Finally it makes the database writable again, unless the
+// callback reports that the node may no longer write. The caller must have stopped capturing commits from the
+// WAL.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
 		return err
 	}
 	d.unusable.sole, d.lostWAL = true, true
-	ctx = context.WithoutCancel(ctx) // Finish even during a shutdown, which must not leave the file outdated or fenced.
+	// Complete the recovery even during a shutdown. Stopping halfway could leave the database read-only or
+	// without its latest commits.
+	ctx = context.WithoutCancel(ctx)
 	intact := d.onlyWALChanged(ctx, truncated)
 	if err := d.Close(ctx); err != nil {
 		return err
@@ -40,8 +44,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// The failed repair may have rebuilt the checksum table from the file. Reset the table, or capture would
-			// find no difference to ship.
+			// Before it failed, repairSole may have rebuilt the table of page checksums from the file. Capture
+			// compares the file with that table to find unlogged changes, and would then find none. So reset
+			// the table.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -50,10 +55,12 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return errors.Join(err, unfenceErr)
 }
 
-// onlyWALChanged waits until the files stop changing, and reports whether the main file is still the one
-// that the lost WAL belongs to. This matters because removing the WAL is also the first step of restoring a
-// backup, which must not be undone. If the WAL was truncated, the pages are not compared, because
-// checkpoints may have copied garbage into the file.
+// onlyWALChanged reports whether the main database file stayed untouched when its WAL was lost. It first waits
+// until the files stop changing. An operator who restores a backup also starts by removing the WAL, and the
+// node must not undo that restore by replaying its log.
+//
+// If the WAL was truncated, onlyWALChanged does not verify page checksums, because checkpoints may have copied
+// garbage into the file.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -72,8 +79,8 @@ func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	return err == nil && len(wrong) == 0
 }
 
-// repairSole brings the open file to the end of the log. If the file matches no position in the log, it may
-// contain commits from new connections, so it is quarantined first.
+// repairSole restores the open file to the state of the last logged commit. If the file matches no logged
+// state, applications may have committed to it since its WAL was lost, so it is quarantined first.
 func (d *Database) repairSole(ctx context.Context) error {
 	if err := d.fenceWithin(ctx, replacedFenceTimeout); err != nil {
 		return err
@@ -93,23 +100,26 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink wraps a sole voter's capture sink. It checks the file's integrity before it passes on a
-// transaction that was found by comparing pages, because such changes may not have been made by SQLite.
+// soleSink wraps the receiver of captured transactions on a node that is the only voter. It checks the file's
+// integrity before it forwards changes that were found by comparing page checksums instead of by reading the
+// WAL. A program other than SQLite may have made such changes.
 type soleSink struct {
 	capture.Sink
 	d    *Database
 	last walstream.Header // end of the log when capture resumed
 }
 
-// malformedError reports that a sole voter's file is malformed. Resume returns it without capture's wrapping
-// error, because that error's text changes with every commit and would be logged again each time.
+// malformedError reports that the database file is corrupt on a node that is the only voter. The type lets
+// [Database.Resume] strip the outer error that package capture adds. That outer text changes with every commit,
+// so the same problem would be logged again and again.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink]. Before it forwards a transaction that was found by comparing pages, it
-// checks the file's integrity. The error wraps [sqlitedb.ErrMalformed] if the file is corrupt.
+// Ship implements [capture.Sink]. If the transaction was built by comparing page checksums instead of by
+// reading the WAL, Ship first checks the file's integrity. The error wraps [sqlitedb.ErrMalformed] if the file
+// is corrupt.
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)

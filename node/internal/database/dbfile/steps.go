@@ -13,30 +13,32 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// settleRequest holds the parameters and state of one call to settle.
+// settleRequest holds the parameters and state of one attempt to turn a database file into a consistent,
+// read-only replica (see [Database.Settle]).
 type settleRequest struct {
 	line state.Line
-	// alone reports whether this node has the only reachable replica. It is set only if this node is about to
-	// become primary and will continue from the end of its own log.
+	// alone reports whether no other reachable node has a replica. The field is nil unless this node is about
+	// to become primary, and its term starts at the end of its own log.
 	alone  func(context.Context) bool
 	limit  time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
 	waited bool          // Set once settle has waited for the files to stop changing, so that it waits only once.
 }
 
-// Settle turns the file into a consistent, read-only replica. It fences the file, removes log entries that
-// are not on the given timeline (the cluster's history), and brings the file to the end of the log. Data that
-// the cluster lacks is quarantined first. repair is true if the file still needs a page-level repair, from
-// another node or from the whole log. Settle returns [ErrAbsent] if there is no file.
+// Settle turns the file into a consistent, read-only replica that matches the last commit in the log. It
+// removes log entries that are not on the given timeline (the cluster's history), after quarantining any data
+// that the cluster lacks. The repair result is true if the file still needs a page-level repair, from another
+// node or from the whole log. Settle returns [ErrAbsent] if there is no usable file.
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line})
 }
 
-// SettleCandidate fences the file and reconciles it with the log, like [Database.Settle], for a node that
-// is about to become primary. The limit argument is the timeout for an application's open transaction.
+// SettleCandidate is [Database.Settle] for a node that is about to become primary: it makes the file read-only
+// and reconciles it with the log. The limit argument is the timeout for an application's open write
+// transaction.
 //
-// If the next term starts at the end of this node's log, the caller passes a callback that reports whether
-// no other reachable node has a replica. Commits that verifiably continue the log are then left in the file
-// for this node to capture. Otherwise the callback must be nil.
+// The callback reports whether no other reachable node has a replica. It must be nil unless the new term starts
+// at the end of this node's log. With a callback, commits in the file that follow the last logged commit are
+// kept instead of quarantined, and the new primary replicates them.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
@@ -46,13 +48,15 @@ func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit t
 // program keeps changing it.
 const maxSteps = 16
 
-// errKeepsChanging indicates that the file was not settled after maxSteps steps.
+// errKeepsChanging indicates that the node gave up reconciling a database file with its log after maxSteps
+// attempts.
 var errKeepsChanging = errors.New("the file changed each time it was inspected")
 
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
-		// The wal-index was made unusable to lock clients out. Observe again, which treats the files as replaced.
+		// The wal-index was invalidated to lock clients out. Retry: the next iteration detects the unusable
+		// index and recovers from it.
 		if errors.Is(err, sqlitefile.ErrRevoked) {
 			continue
 		}
@@ -81,8 +85,8 @@ func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, er
 	return false, fmt.Errorf("reconcile %s: %w", d.Path, errKeepsChanging)
 }
 
-// step performs one action that [reconcile.Decide] chose, other than a repair or fetch. The caller must
-// then observe the file again.
+// step performs one intermediate action that [reconcile.Decide] chose, such as waiting or making the file
+// read-only. The caller must then inspect the file again.
 func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleRequest, s *observation) error {
 	switch a {
 	case reconcile.Wait:
@@ -104,9 +108,9 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle records that the replica is at the end of the log. It does nothing if the file is still marked
-// as possibly written by applications. At this point, only a node that is about to become primary has such a
-// file.
+// finishSettle records that the replica matches the last commit in the log. It does nothing if the file may
+// still hold application writes that the log lacks. Only a node that is about to become primary gets here with
+// such a file, and it replicates those writes later.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -124,9 +128,9 @@ func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	return nil
 }
 
-// markDirty records that an application may have written to the replica, because the fence mark was removed
-// ("lsnode release", or by hand) or the file was replaced. If the WAL belongs to the previous file,
-// markDirty unlinks it and closes the database.
+// markDirty records that an application may have written to the replica. That is possible if the file was
+// replaced, or was made writable with "lsnode release" or by hand. A replaced file may have left its WAL
+// behind; markDirty then unlinks that WAL and closes the database.
 func (d *Database) markDirty(ctx context.Context) error {
 	stray, err := d.recordDirty(ctx)
 	if stray {
@@ -135,17 +139,18 @@ func (d *Database) markDirty(ctx context.Context) error {
 	return err
 }
 
-// noteOverwritten records, while the database is being closed, that another file was copied over the replica. The next
-// start then quarantines it, even if a reader checkpoints the replica's WAL into it meanwhile.
+// noteOverwritten records, while the database is being closed, that another file was copied over the replica.
+// The next start then quarantines any data in it that the cluster lacks. Without this record, a checkpoint of
+// the replica's old WAL could make the file look like a damaged replica, which is simply repaired.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
-	// Remove a fully checkpointed WAL. SQLite would otherwise recover its frames at the next start and read
-	// them instead of the new content.
+	// Remove the replica's WAL if it is fully checkpointed. Otherwise SQLite would recover its frames at the
+	// next start, and they would hide the pages of the file that was copied over the replica.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	// recordDirty can fail if the new content is incomplete or not a database. Record the file as modified
-	// anyway.
+	// recordDirty can fail before it records the file as modified, if the file is incomplete or not a database.
+	// In that case, record the modification directly.
 	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
@@ -156,8 +161,9 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 	return err
 }
 
-// recordDirty records that an application may have written to the replica. If the WAL belongs to the
-// previous file, it unlinks the WAL and returns true; the caller must then reopen the database.
+// recordDirty records that an application may have written to the replica. If the database file was replaced
+// and the old file's WAL is still there, it unlinks that WAL and returns true. The caller must then reopen the
+// database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
@@ -171,7 +177,9 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	}
 	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
 		last.Place.Inode != d.File.Identity().Inode {
-		stray = true // The log's last commit was captured from this WAL, but for another database file (inode).
+		// The salt shows that the log's last commit came from this WAL, but the database file had another inode
+		// then. So the file was replaced, and the WAL is left over from the old file.
+		stray = true
 	}
 	if !stray {
 		return false, d.Replica.Suspect()
@@ -182,10 +190,11 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 }
 
 // quarantineDiverged quarantines the database if it has commits that the cluster lacks, and marks it for
-// repair. It then truncates the log's diverged tail, that is, the commits that are not on the timeline.
+// repair. It then removes the log's diverged tail: the logged commits that are not in the cluster's history.
 //
-// If the file lacks that tail and the log can supply it, the tail stays in the log. Later steps apply it
-// and quarantine the result as a second complete database.
+// The file may lack those commits, so that the quarantined copy does not have them. If the log suffices to
+// rebuild the database with them, they stay in the log for now. Later steps rebuild that database and
+// quarantine it separately.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -205,8 +214,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// If no logged commit is on the timeline, there is no position to truncate to. The repair restarts the log
-	// instead.
+	// If none of the logged commits is in the cluster's history, there is no position to truncate the log to.
+	// The log is instead started afresh when the file is repaired.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
@@ -216,23 +225,23 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether the file is taken to contain every logged transaction, including those that are
-// not on the timeline.
+// hasTail reports whether the file can be assumed to contain every logged transaction, including those that a
+// failover dropped from the cluster's history.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
 }
 
-// requireFullCheck records the file as a replica at the end of the log whose content must be verified by a
-// full scan.
+// requireFullCheck records the log's last position as the replica's position, but marks the file's content as
+// unverified. That forces a later scan of the whole file.
 func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	d.Replica.Settle(s.last)
 	d.Replica.Distrust()
 	return d.Replica.Sync(ctx)
 }
 
-// markClean records the file's position, and that it has no commits that the log lacks. If a rescan
-// contradicts that, the file is marked for repair instead.
+// markClean records that the file has no commits beyond those in the log, and stores its position. It may first
+// rescan the file; if the checksum then differs from the log's, it marks the file for repair instead.
 func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
 	if s.Content == reconcile.EarlierState {

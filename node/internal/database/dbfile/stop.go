@@ -8,12 +8,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// CloseFenced closes the database when a cluster member shuts down. If another file has just been copied or
-// moved over the replica, it fences that file too, and records it so that the next start quarantines it. An
-// error means that the file at the path may be writable.
+// CloseFenced closes the database at shutdown and leaves the file at its path read-only. If another file has
+// just been copied or moved over the replica, CloseFenced makes the new file read-only and records it as
+// modified. The next start then quarantines any data in it that the cluster lacks. An error means that the file
+// at the path may be writable.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// A database without a log needs no fence. A database that is still writable has already failed to be
-	// fenced, so do not try again.
+	// Just close the database in two cases. Without a log, it is not replicated yet and may stay writable. If
+	// it is still writable this late in the shutdown, the attempt to make it read-only has already failed.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}
@@ -37,7 +38,8 @@ func (d *Database) CloseFenced(ctx context.Context) error {
 	return nil
 }
 
-// fenceClosed fences the file at the path of a closed database.
+// fenceClosed makes the file at the database's path read-only. The database must be closed, and fenceClosed may
+// leave it open.
 func (d *Database) fenceClosed(ctx context.Context) error {
 	if d.emptied() {
 		return sqlitedb.ErrEmptied
@@ -45,7 +47,7 @@ func (d *Database) fenceClosed(ctx context.Context) error {
 	err := d.openAndFence(ctx)
 	switch sqlitedb.Refused(err) {
 	case sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.NotRegular:
-		return nil // SQLite cannot write to such a file, so it needs no fence.
+		return nil // SQLite cannot open the file as a database, so there are no writers to block.
 	}
 	return err
 }

@@ -1,11 +1,16 @@
 package dbfile
 
-// Undecided is the error that a new database reports until it is settled which host's file it starts from.
-// The hosts are still comparing their files, or the host with the chosen file must first become primary.
+// Undecided is the error that a new database reports until the cluster knows which host's file to start from.
+// The hosts are still comparing their files, their files conflict, or the host with the chosen file must first
+// become primary.
 type Undecided struct {
-	Reason   string
-	Conflict bool // The hosts' files differ. The status then shows the database as refused instead of fenced.
-	Blocking bool // If set, the primary does not report itself as open for writing while this error lasts.
+	Reason string
+	// Conflict is set if the hosts have different files for the database. The status then shows the database's
+	// state as "refused" instead of "fenced".
+	Conflict bool
+	// Blocking keeps the primary from reporting itself as writable until the cluster has chosen which host's
+	// file this database starts from.
+	Blocking bool
 }
 
 // Error returns the reason.

@@ -38,7 +38,7 @@ const (
 
 // Disks monitors the file systems that a node writes to. It is safe for concurrent use.
 type Disks struct {
-	// Announce, if set, receives the result of [Disks.Full] after each periodic probe. Set it before Run.
+	// Announce, if set, is called every [ProbeInterval] with whether any disk is full. Set it before Run.
 	Announce func(full bool)
 
 	dirs  func() []string
@@ -67,7 +67,8 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		// Call Full even without Announce, to refresh the cached result that it returns when a measurement is slow.
+		// Measure the free space even if there is no callback to report it to. Full falls back to the previous
+		// measurement when a disk is slow, so that measurement must be recent.
 		full := d.Full()
 		if d.Announce != nil {
 			d.Announce(full)
@@ -117,8 +118,8 @@ func (d *Disks) startProbes() map[uint64]*probe {
 	return tries
 }
 
-// Err returns the joined errors of all disks that are unwritable or hung, or nil. A full disk is not an
-// error.
+// Err returns the joined errors of the disks that the latest probes found unwritable or hung, or nil. A full
+// disk is not an error.
 func (d *Disks) Err() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -150,8 +151,8 @@ func (d *Disks) Status() (all []api.Disk) {
 	return all
 }
 
-// Full reports whether any of the file systems is full, by the threshold that status uses ([api.Disk.Full]). If
-// measuring takes too long, because a disk hangs, it returns the result of the previous measurement.
+// Full reports whether any of the file systems is full, as defined by [api.Disk.Full]. If measuring takes too
+// long, for example because a disk hangs, it returns the result of the previous measurement.
 func (d *Disks) Full() bool {
 	d.mu.Lock()
 	if d.measuring == nil {
@@ -204,8 +205,8 @@ type fileSystem struct {
 	device uint64
 }
 
-// fileSystems returns the distinct file systems of dirs. It compares device numbers, because f_fsid is not
-// always unique.
+// fileSystems returns the distinct file systems of dirs, and skips a directory if stat fails on it. It compares
+// device numbers, because the file system ID from statfs is not always unique.
 func fileSystems(dirs []string) (all []fileSystem) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {

@@ -13,7 +13,7 @@ import (
 // not affect it. Creating one usually requires root.
 type cgroup struct {
 	dir string // empty if the cgroup could not be created
-	err error  // the reason dir is empty
+	err error  // why the cgroup could not be created, or nil
 }
 
 // cgroupPrefix is the name prefix of guard cgroups.

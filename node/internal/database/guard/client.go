@@ -27,7 +27,7 @@ const (
 	// minRestartDelay and maxRestartDelay limit the backoff before a dead guard is restarted.
 	minRestartDelay = 50 * time.Millisecond
 	maxRestartDelay = 5 * time.Second
-	// startTimeout limits how long Await waits for a guard to start.
+	// startTimeout limits how long [Client.Await] waits for the guard (the node's watchdog process) to start.
 	startTimeout = time.Second
 	// heartbeatTimeout is how long a guard may go without a heartbeat before it is replaced.
 	heartbeatTimeout = 3 * time.Second
@@ -45,29 +45,37 @@ type Config struct {
 	Logger  *slog.Logger   // logs are discarded if nil
 }
 
-// Status describes the state of a node's guard.
+// Status describes the state of a node's guard, the watchdog process that makes the databases read-only if the
+// node dies or hangs.
 type Status struct {
-	PID      int    // 0 if no guard is running
-	Alive    bool   // the guard has a recent heartbeat
-	Restarts int    // number of guards that died or failed to start
-	Err      string // Why the last guard died or failed to start. It is cleared when a new guard starts.
-	Late     Late   // Times that a guard fenced too late, including in earlier runs of the node.
+	PID      int  // 0 if no guard is running
+	Alive    bool // the guard has a recent heartbeat
+	Restarts int  // how often the guard (watchdog) process died or failed to start
+	// Err says why the guard (watchdog) process last died or failed to start. It is cleared when a new process
+	// starts.
+	Err string
+	// Late summarizes how often, and by how much, the guard (watchdog) process was late in blocking writers. It
+	// includes earlier runs of the node.
+	Late Late
 }
 
-// Client is the node's interface to its guard process. It publishes the lease and the writable databases in
-// shared memory, and keeps the guard running. It is safe for concurrent use. A nil *Client does nothing and
-// reports no epoch as fenced.
+// Client is the node's interface to its guard, a watchdog process that makes the databases read-only if the
+// node dies or hangs. It keeps the guard running, and shares the lease deadline and the list of writable
+// databases with it. It is safe for concurrent use. The methods of a nil *Client have no effect, and
+// [Client.Fenced] returns false.
 type Client struct {
 	config Config
 	page   *page
 	self   *os.File // a pidfd of this process
 
-	mu     sync.Mutex
-	slot   slot        // The epoch, deadline and other values last written to shared memory. Guarded by mu.
-	tables tableWriter // writes the table to shared memory; guarded by mu
-	table  table       // The lists of writable databases and voters last written to shared memory. Guarded by mu.
-	status Status      // guarded by mu
-	alarm  *os.File    // pipe that wakes the guard, or nil; guarded by mu
+	mu   sync.Mutex
+	slot slot // The epoch, deadline and other values last written to shared memory. Guarded by mu.
+	// tables writes the lists of writable databases and voters to shared memory. Guarded by mu.
+	tables tableWriter
+	table  table  // The lists of writable databases and voters last written to shared memory. Guarded by mu.
+	status Status // guarded by mu
+	// alarm is the write end of the pipe that wakes the guard (watchdog) process, or nil. Guarded by mu.
+	alarm *os.File
 }
 
 // Open creates the memory that the node shares with its guard. The guard process is not started until Run.
@@ -85,14 +93,15 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease publishes the deadline until which the node may write in an epoch. The guard applies the configured
-// lease duration and margin.
+// Lease tells the guard (watchdog) process the deadline until which the node may write in an epoch. It is like
+// [Client.LeaseTiming], but uses the timing from the [Config].
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
 
-// LeaseTiming publishes the deadline until which the node may write in an epoch, with the lease duration
-// and margin that apply to it. See [cluster.Config.LeaseTiming].
+// LeaseTiming tells the guard (watchdog) process the deadline until which the node may write in an epoch. The
+// timing argument holds the lease duration and the safety margin, the time between the deadline and the lease's
+// expiry. The guard uses both to decide when to block writers. See [cluster.Config.LeaseTiming].
 func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
@@ -103,34 +112,34 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// The node was the only voter, whose lease never expires, and now has a deadline. Wake the guard, because
-	// it polls only slowly while there is no deadline.
+	// Until now the lease had no deadline, because the node was the only voter. The guard (watchdog) process
+	// polls only slowly in that state, so wake it.
 	if begins {
 		c.wakeLocked()
 	}
 }
 
-// Opening tells the guard that a database is about to become writable. The node must call it before it lifts
-// the fence. The change is visible to the guard when Opening returns.
+// Opening tells the guard (watchdog) process that a database is about to become writable. The node must call it
+// before it allows writes. The change is visible to the guard when Opening returns.
 func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Locked tells the guard that the node blocks writers by holding a database's write lock, because the disk
-// has no room for the fence mark. The guard does not kill the node for holding that lock, and acquires the
-// lock itself if the node dies.
+// Locked tells the guard (watchdog) process that the node holds a database's write lock on purpose, to block
+// writers. The node does so when it cannot write the read-only flag to the file, typically because the disk is
+// full. The guard does not kill the node for holding that lock, and acquires the lock itself if the node dies.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed tells the guard that it no longer has to fence a database, because the database is durably read-only
-// or its file is gone.
+// Closed removes a database from the list that the guard (watchdog) process makes read-only if the node fails.
+// The node calls it when, for example, the read-only flag is on disk or the file is gone.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
 
-// Databases returns the databases that the guard would fence.
+// Databases returns the databases that are registered with the guard (watchdog) process as possibly writable.
 func (c *Client) Databases() []Database {
 	if c == nil {
 		return nil
@@ -140,7 +149,7 @@ func (c *Client) Databases() []Database {
 	return slices.Clone(c.table.Databases)
 }
 
-// Voters sets the voters that the guard notifies after fencing.
+// Voters sets the voters that the guard (watchdog) process notifies once it has made the databases read-only.
 func (c *Client) Voters(voters []cluster.Peer) error {
 	return c.updateTable(func(t *table) { t.Voters = voters })
 }
@@ -187,7 +196,8 @@ func (c *Client) setAlarm(alarm *os.File) {
 	c.alarm = alarm
 }
 
-// Group sets the process group that the guard kills if the node dies, or 0 for none.
+// Group sets the process group that the guard (watchdog) process kills if the node dies, or 0 for none. It is
+// the group of the application that the node has started.
 func (c *Client) Group(pgid int) {
 	if c == nil {
 		return
@@ -198,16 +208,17 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
-// Worker sets the process group that runs client SQL, or 0 for none. The guard kills that group before it
-// locks the databases, so those processes must tolerate being killed at any time.
+// Worker sets the process group that runs client SQL, or 0 for none. The guard (watchdog) process kills that
+// group before it takes the databases' write locks, because a client's open transaction would block it. Those
+// processes must therefore tolerate being killed at any time.
 func (c *Client) Worker(pgid int) {
 	if c != nil {
 		c.page.setWorker(pgid)
 	}
 }
 
-// Fenced reports whether a guard has started fencing in this epoch or a later one. If so, the node must
-// neither unfence nor ship transactions in the epoch.
+// Fenced reports whether the guard (watchdog) process has started to make the databases read-only in this epoch
+// or a later one. If so, the node must neither make a database writable nor ship transactions in this epoch.
 func (c *Client) Fenced(epoch uint64) bool { return c != nil && c.page.fenced() >= epoch }
 
 // Status returns the guard's current status.
@@ -251,8 +262,9 @@ func (c *Client) Await(ctx context.Context) {
 	}
 }
 
-// Run keeps a guard running until ctx is done, and then stops it. If databases are still writable and the
-// node is not the sole voter, the guard keeps running to fence them. Run always returns nil.
+// Run starts the guard (watchdog) process and restarts it whenever it dies, until ctx is done. Run then stops
+// the guard, unless databases are still writable and the guard has to make them read-only. The only voter of a
+// cluster leaves its databases writable, so its guard is always stopped. Run always returns nil.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()
@@ -325,7 +337,7 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 		return nil, nil, fmt.Errorf("start guard: %w", err)
 	}
 	cmd := exec.Command(c.config.Command[0], c.config.Command[1:]...)
-	cmd.Env = []string{}                    // the guard must not depend on the environment
+	cmd.Env = []string{}                    // the child process must not depend on environment variables
 	cmd.Args[0] = filepath.Base(os.Args[0]) // the name shown by ps
 	cmd.Stderr = c.config.Output
 	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // The guard receives these as fdPage, fdNode and fdAlarm.
@@ -341,7 +353,7 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	return cmd, alarm, nil
 }
 
-// shutdown stops the guard, unless there are databases that it still has to fence.
+// shutdown stops the guard (watchdog) process, unless the guard still has to make some databases read-only.
 func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.mu.Lock()
 	open := len(c.table.Databases) > 0 && c.slot.deadline != forever
@@ -365,7 +377,8 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.setStatus(func(s *Status) { s.PID = 0 })
 }
 
-// Close releases the shared page. It must be called after Run has returned.
+// Close releases the memory that the node shares with its guard (watchdog) process. It must be called after Run
+// has returned.
 func (c *Client) Close() error {
 	if c == nil {
 		return nil

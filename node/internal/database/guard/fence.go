@@ -16,42 +16,50 @@ import (
 type outcome int
 
 const (
-	fencedAll    outcome = iota // the guard has durably fenced every database
-	fencedByNode                // the node fenced some or all of them, and notifies the voters itself
-	unfenceable                 // the path is not a regular file: SQLite cannot write to it either
-	superseded                  // the node has restarted and fences the databases itself
+	// fencedAll means that this watchdog process has durably made each database read-only, or found its file
+	// missing.
+	fencedAll outcome = iota
+	// fencedByNode means that the node made at least one of the databases read-only itself. The node then also
+	// notifies the voters.
+	fencedByNode
+	unfenceable // the path is not a regular file: SQLite cannot write to it either
+	superseded  // the node has restarted and fences the databases itself
 )
 
 const (
-	// superviseInterval is how often the guard, while fencing, checks whether the node has restarted, has
-	// fenced a database itself, or hangs while holding a write lock.
+	// superviseInterval is how often the guard (watchdog) process checks on the node while it makes the
+	// databases read-only. The node may have restarted, made a database read-only itself, or hung while holding
+	// a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
-	// maxFenceOps limits how many databases are opened at once and, separately, how many fence marks are
-	// written at once, because each operation occupies a thread. Applications cannot write while a database
-	// waits its turn for the mark, because the guard already holds its write lock.
+	// maxFenceOps limits how many databases are opened at once and, separately, how many read-only flags are
+	// written at once. Each such operation occupies a thread. Applications cannot write to a database that is
+	// waiting for its flag, because this process already holds its write lock.
 	maxFenceOps = 32
 )
 
-// fenceRound fences all databases that were writable at one moment. It handles them concurrently, so that a
-// busy database does not delay the others.
+// fenceRound is one pass that fences (makes read-only) the databases that are writable when it starts. It
+// handles them concurrently, so that a busy database does not delay the others.
 type fenceRound struct {
 	g     *guard
 	v     view
 	began time.Duration
 	jobs  []*job
-	// Semaphores that limit concurrent opens and mark writes.
+	// Semaphores that limit how many databases are opened at once, and how many read-only flags are written at
+	// once.
 	opening, marking chan struct{}
 }
 
-// job is the fencing of one database.
+// job tracks the work of making one database read-only.
 type job struct {
 	*target
-	stop      context.CancelFunc
-	done      chan struct{} // closed when the job has finished
-	end       outcome       // result of the job; valid once done is closed
-	blockedAt time.Duration // When the guard began to block writers. Valid once done is closed, and only if end is fencedAll.
+	stop context.CancelFunc
+	done chan struct{} // closed when the job has finished
+	end  outcome       // result of the job; valid once done is closed
+	// blockedAt is when the latest attempt had the database's write lock, which blocks writers. It is valid
+	// once done is closed, and only if end is fencedAll.
+	blockedAt time.Duration
 }
 
 func newFenceRound(g *guard, v view) *fenceRound {
@@ -63,7 +71,8 @@ func newFenceRound(g *guard, v view) *fenceRound {
 	return w
 }
 
-// run blocks until every job has finished or a restarted node has taken over.
+// run makes the databases read-only, each in its own goroutine, and returns the combined outcome. It stops
+// early if the node has restarted, because the new node process takes over that work.
 func (w *fenceRound) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -101,9 +110,10 @@ func (w *fenceRound) run() outcome {
 	return end
 }
 
-// fence makes one database read-only. It retries until ctx is done, because only this process's locks keep
-// writers out until the fence mark is on disk. If it already holds the write lock, it makes one attempt even
-// if ctx is done. It does not retry if the path is missing or is not a regular file.
+// fence makes one database read-only by writing a flag to its header. Until that flag is on disk, only this
+// process's locks keep writers out, so fence retries until ctx is done. It does not retry if the path is
+// missing or is not a regular file. If this process already holds the write lock, fence makes one attempt even
+// if ctx is done.
 func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -137,8 +147,8 @@ func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	return fencedByNode
 }
 
-// await waits for the target's background operation, if any, and records its result. It cancels the
-// operation when ctx is done.
+// await waits for any goroutine that is still opening the database or acquiring its write lock, and records the
+// result. It cancels that goroutine when ctx is done.
 func (j *job) await(ctx context.Context) {
 	if op := j.op; op != nil {
 		select {
@@ -151,11 +161,13 @@ func (j *job) await(ctx context.Context) {
 	j.idle()
 }
 
-// tryFence makes one attempt to open the database, take its write lock and write the mark.
+// tryFence makes one attempt to open the database, take its write lock and set the read-only flag in its
+// header.
 func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			// Continue without the write lock: Fence can block writers even if the files cannot be opened.
+			// The database cannot be opened, so its write lock cannot be taken here. Call Fence anyway, which
+			// has another way to lock writers out of such a file.
 			return j.fence.Fence(ctx)
 		}
 		if err := j.fence.Hold(ctx); err != nil {
@@ -164,8 +176,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.heldAt = bootTime()
 	}
 	j.blockedAt, j.heldAt = j.heldAt, 0
-	// Limit concurrent writes of the fence mark. The guard already holds the write lock here, so no
-	// application's transaction can make Fence wait and tie up a semaphore slot.
+	// Limit how many read-only flags are written at once. The write lock was taken before the semaphore, so
+	// that no semaphore slot is held while waiting for an application's transaction.
 	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 }
 
@@ -176,9 +188,9 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise runs periodically during fencing. It cancels the jobs for databases that the node has fenced
-// itself. It kills a hung node that holds a write lock, unless the node has announced that lock with
-// [Client.Locked]. It reports whether the node has restarted.
+// supervise checks on the node while the databases are being made read-only, and reports whether the node has
+// restarted. It cancels the work on databases that the node has made read-only itself. It kills a hung node
+// that holds a write lock, unless the node has reported holding that lock on purpose ([Client.Locked]).
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -215,8 +227,8 @@ func (w *fenceRound) supervise() (superseded bool) {
 	return false
 }
 
-// close closes the files of all databases in this round. If a database becomes writable again, the guard
-// opens it again.
+// close closes the files of the databases that w has handled. If a database becomes writable again later, this
+// process reopens it.
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {
@@ -225,8 +237,8 @@ func (w *fenceRound) close() {
 	}
 }
 
-// blockedAt returns the time by which the guard had blocked writers on all databases. It also returns how
-// long the guard waited for the write lock of the database that was blocked last.
+// blockedAt returns when writers were blocked on the last of the databases, and how long it took to get that
+// database's write lock.
 func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	for _, j := range w.jobs {
 		if j.blockedAt > at {
@@ -236,8 +248,8 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	return at, waited
 }
 
-// nodeHung reports whether the node is suspended or has exceeded killTimeout, and so cannot be expected to
-// fence by itself.
+// nodeHung reports whether the node cannot be expected to make its databases read-only itself: it is suspended,
+// or is overdue by at least killTimeout.
 func (w *fenceRound) nodeHung(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

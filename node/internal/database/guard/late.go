@@ -8,15 +8,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile is the file in the data directory that records when a guard blocked writers too late (see [Late]).
-// The guard writes it, and the node reads it for its status, also after a restart.
+// lateFile is the file in the data directory that records how often the guard (watchdog) process blocked
+// writers only after the lease had expired. The guard writes it, and the node reads it for its status, also
+// after a restart. See [Late].
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
 )
 
-// Late summarizes the occasions on which a guard blocked writers later than the lease deadline plus the
-// margin, when another node may already have been writable.
+// Late summarizes the occasions on which the guard (watchdog) process blocked writers only after the lease had
+// expired at the voters. Another node may already have been accepting writes by then.
 type Late struct {
 	Count int           `json:"count"`
 	Worst time.Duration `json:"worst_ns"`
@@ -29,7 +30,8 @@ type lateRecord struct {
 	Late
 }
 
-// readLate reads lateFile. A missing file yields the zero Late.
+// readLate reads from the data directory how often the guard (watchdog) process blocked writers too late. If
+// the file is missing, it returns the zero value.
 func readLate(dataDir string) (Late, error) {
 	path := filepath.Join(dataDir, lateFile)
 	var r lateRecord

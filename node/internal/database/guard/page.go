@@ -14,14 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layout of the memory page that the node shares with its guard, in 8-byte words of native byte order:
+// Layout of the memory page that the node shares with its guard (watchdog) process, in 8-byte words of native
+// byte order:
 //
 //	 0  magic
 //	 1  version
-//	 2  turn: slot turn%2 is current
-//	 8  slot 0: epoch, deadline, leaving, group, table offset, length, CRC32 and number, lease, margin
+//	 2  update counter: slot counter%2 is current
+//	 8  slot 0: the fields of the slot struct, in order
 //	18  slot 1
-//	28  written by the guard: the fenced epoch, then its heartbeat
+//	28  written by the guard: the last epoch in which it made databases read-only
+//	29  written by the guard: its heartbeat
 //	30  written by the node: the process group that runs client SQL, or 0
 //
 // The JSON table of databases follows the page in the same file. It is written to two regions in turn.
@@ -58,8 +60,8 @@ type slot struct {
 	length   int
 	sum      uint32
 	number   uint64 // incremented each time the table of databases is written
-	// The lease duration and margin that apply to the deadline. Unless lease is zero, they override the values
-	// in the table.
+	// The lease duration and safety margin from which the lease deadline was computed. If lease is zero, the
+	// node's configured values apply instead, which are stored with the table of databases.
 	lease, margin time.Duration
 }
 
@@ -69,13 +71,13 @@ type page struct {
 	data  []byte
 	words *[pageWords]uint64 // the same memory as data, viewed as 64-bit words
 
-	// cached is the table that was read last, and number is its sequence number. They save the guard from
-	// decoding the table on every poll.
+	// cached is the table of databases last read from shared memory, and number is its sequence number. They
+	// avoid decoding the table's JSON on every poll.
 	cached table
 	number uint64
 }
 
-// newPage creates a page in an anonymous memory file.
+// newPage creates the memory that the node shares with its guard (watchdog) process, in an anonymous file.
 func newPage() (*page, error) {
 	fd, err := unix.MemfdCreate("lsnode-guard", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -94,7 +96,7 @@ func newPage() (*page, error) {
 	return p, nil
 }
 
-// openPage maps and validates a page inherited from the node.
+// openPage maps and validates the shared memory file that this process has inherited from the node.
 func openPage(f *os.File) (*page, error) {
 	st, err := f.Stat()
 	if err != nil {
@@ -134,8 +136,8 @@ func (p *page) close() error {
 func (p *page) load(i int) uint64     { return atomic.LoadUint64(&p.words[i]) }
 func (p *page) store(i int, v uint64) { atomic.StoreUint64(&p.words[i], v) }
 
-// put publishes s to the guard. The page has two slots: put writes the inactive one and then makes it
-// current. Only the node calls put, and never concurrently.
+// put writes s to shared memory, where the guard (watchdog) process reads it. The memory has two slots: put
+// writes the inactive one and then makes it current. Only the node calls put, and never concurrently.
 func (p *page) put(s slot) {
 	turn := p.load(wordTurn) + 1
 	at := wordSlots + slotWords*int(turn%2)
@@ -160,15 +162,16 @@ func (p *page) get() slot {
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
-		// If the node has not switched slots meanwhile, the copy is consistent, because the node writes only to the
-		// inactive slot.
+		// The node writes only to the inactive one of the two slots, and then increments the turn counter. So
+		// if the counter is unchanged, the values just read are consistent.
 		if p.load(wordTurn) == turn {
 			return s
 		}
 	}
 }
 
-// fenced returns the highest epoch in which a guard has started fencing, or 0.
+// fenced returns the highest epoch in which the guard (watchdog) process has started to make databases
+// read-only, or 0.
 func (p *page) fenced() uint64 { return p.load(wordFenced) }
 
 func (p *page) setFenced(epoch uint64) {
@@ -206,8 +209,8 @@ type view struct {
 	table table
 }
 
-// newView combines a slot with its table. If the slot has a lease duration, the slot's duration and margin
-// override the table's.
+// newView combines the node's lease state with its table of databases. The table holds the configured lease
+// timing, which the timing in s overrides if it is set.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -215,15 +218,15 @@ func newView(s slot, t table) view {
 	return view{slot: s, table: t}
 }
 
-// read returns the state that the node published last. Views may share a table's memory, so callers must
-// not modify it.
+// read returns the state that the node published last. Callers must not modify the slices in the result, which
+// are cached and shared between calls.
 func (p *page) read() (view, error) {
 	for {
 		turn := p.load(wordTurn)
 		s := p.get()
 		v := view{slot: s}
 		if s.length == 0 {
-			return v, nil // no table has been published yet
+			return v, nil // the node has not written its table of databases yet
 		}
 		if s.number == p.number {
 			return newView(s, p.cached), nil
@@ -236,8 +239,8 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// If the node has published an update meanwhile, that may have caused the error, so retry. Otherwise
-		// return the error.
+		// Reading the table of databases failed. If the node has updated the shared memory meanwhile, it may
+		// have overwritten the table during the read, so retry. Otherwise return the error.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
@@ -253,7 +256,8 @@ type tableWriter struct {
 	number  uint64
 }
 
-// write stores v in the region that does not hold the current table, and points s at it.
+// write stores a new table of databases in the shared file, and records its location and checksum in s. The
+// file has two regions for the table, and write uses the one that is not current.
 func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -272,7 +276,9 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	t.turn = turn // Switch regions only on success, so that a retry does not overwrite the current table.
+	// Make the region just written the current one only now. After a failed write, a retry must use the same
+	// region, because the other one holds the last valid table of databases.
+	t.turn = turn
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number
 	return nil
