@@ -166,8 +166,8 @@ func (j *job) await(ctx context.Context) {
 func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			// The database cannot be opened, so its write lock cannot be taken here. Call Fence anyway, which
-			// has another way to lock writers out of such a file.
+			// The database cannot be opened, so its write lock cannot be taken here. Call Fence anyway: if the
+			// file is damaged, Fence locks writers out by invalidating the wal-index.
 			return j.fence.Fence(ctx)
 		}
 		if err := j.fence.Hold(ctx); err != nil {
