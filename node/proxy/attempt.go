@@ -18,16 +18,18 @@ import (
 
 // Headers that the proxy adds to requests and responses.
 const (
-	// sent with a forwarded request: the Config.Number of the primary's proxy that must handle it
+	// headerNumber is set on a request that is forwarded to the primary. A node can run several proxies, one
+	// per application, and the value (a Config.Number) selects which of them handles the request.
 	headerNumber = "Lsnode-Proxy"
 	headerFailed = "Lsnode-Failed" // returned to the forwarding proxy: the kind and cause of a failure on the primary
-	// sent to the application: the proxies that the request has passed through, to detect loops
+	// headerVia is a request header that lists the proxies that have passed the request to an application. A
+	// proxy that finds itself in the list has detected a loop.
 	headerVia  = "Lsnode-Via"
 	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long the proxy delays a response on the primary. During that time it determines
-// the database positions for the response's bookmark and, if Rules.Sync is set, waits until a quorum has
+// markTimeout limits how long the primary's proxy delays a response. During that time the proxy determines the
+// database positions to report to the client. For a write with Rules.Sync set, it also waits until a quorum has
 // the commits.
 const markTimeout = 5 * time.Second
 
@@ -47,8 +49,9 @@ type attempt struct {
 	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
 	onHeader func()
-	// settled is set when the response header arrives or watchPrimary cancels the attempt, so that only the
-	// first of the two takes effect.
+	// settled is set when a forwarded attempt gets its response header, ends, or is canceled because the
+	// primary has changed. It ensures that a change of primary does not cancel an attempt that already has a
+	// response.
 	settled atomic.Bool
 	// counted is true while the attempt is counted in Proxy.requests, the requests that Drain waits for.
 	counted bool
@@ -78,8 +81,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// Check again that this node is writable, now that the write is counted as in flight. Otherwise a write
-		// could start after Proxy.Settle has reported that none is left.
+		// The write request now counts as in flight, so check again that this node still accepts writes. A
+		// switchover stops new writes and then waits for those in flight (Proxy.Settle). Without this check, a
+		// write could start after that wait has ended.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
@@ -112,9 +116,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 }
 
 // watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a dead
-// host can hang for a long time. It cancels a read once another node is primary. It cancels a write only if,
-// in addition, the target node is dead. Watching stops when the response header arrives or the returned
-// function is called.
+// host can hang for a long time. It cancels a read once another node is primary. It cancels a write only if the
+// target node also appears to be dead. Watching stops when the response header arrives or the returned function
+// is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	responded := make(chan struct{})
 	// Start watching only after watchDelay. Most responses arrive sooner, and then need no goroutine.
@@ -144,7 +148,8 @@ func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCa
 	return a.onHeader
 }
 
-// watchDelay is how long a forwarded request waits for its response before watchPrimary starts to watch.
+// watchDelay is how long a forwarded request waits for its response before the proxy starts checking whether
+// the primary has changed.
 const watchDelay = 10 * time.Millisecond
 
 // newReverseProxy returns a reverse proxy that records errors in the request's attempt instead of writing
@@ -154,8 +159,9 @@ func (p *Proxy) newReverseProxy(transport http.RoundTripper, rewrite func(*httpu
 		Transport: transport, BufferPool: copyBuffers{},
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.Host = hostOf(r.In)
-			// This server sends "100 Continue" when the body is first read. Further hops must not add their own,
-			// because some clients send the body once for each.
+			// Remove the Expect header, so that the client receives only one "100 Continue". This server sends
+			// one when the body is first read, and later hops would add their own. Some clients send the body
+			// again for each one.
 			delete(r.Out.Header, "Expect")
 			// share the trailer map, because it is filled in only after the body has been read
 			r.Out.Trailer = r.In.Trailer
@@ -192,7 +198,9 @@ func (t *delivery) prepareWriter(resp *http.Response) {
 	if resp.Header["Content-Type"] == nil {
 		t.w.Header()["Content-Type"] = nil // otherwise the server guesses a type, which may be text/html
 	}
-	// To reuse the connection, the server would wait for the rest of the request body and discard it.
+	// If the client is still sending the request body, close the connection after the response. Otherwise the
+	// server would delay the response to read and discard the rest of the body, so that it can reuse the
+	// connection.
 	if resp.Request.ContentLength != 0 && !t.body.complete.Load() && resp.StatusCode != http.StatusSwitchingProtocols {
 		t.w.Header().Set("Connection", "close")
 	}
@@ -258,7 +266,8 @@ func (p *Proxy) setForwarded(r *httputil.ProxyRequest) {
 	}
 }
 
-// stripInternalHeaders removes all Lsnode-* headers except the bookmark.
+// stripInternalHeaders removes all Lsnode-* headers except Lsnode-Bookmark, which carries the database
+// positions that a client has seen.
 func stripInternalHeaders(h http.Header) {
 	for name := range h {
 		if strings.HasPrefix(name, "Lsnode-") && name != HeaderBookmark {

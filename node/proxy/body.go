@@ -65,7 +65,9 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		r.off = maxReplay // marks this reader as the one that may keep reading from src without the buffer
+		// The body has outgrown the buffer, and readers with an offset below maxReplay now fail with
+		// errBodyGone. This reader has missed no bytes, so raise its offset to let it continue.
+		r.off = maxReplay
 	} else {
 		b.buf = append(b.buf, p[:n]...)
 		r.off += n

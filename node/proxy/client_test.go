@@ -70,13 +70,15 @@ func TestNobodyAnswersForTheApplication(t *testing.T) {
 	before := w.node("n1").requests()
 	w.node("n1").proxy.cfg.Rules.Hold = 10 * time.Second
 	w.client().do("n1", "GET", "/", "").want(t, http.StatusBadGateway, "It may have processed")
-	if got := w.node("n1").requests() - before; got > 2*maxDeliveries { // net/http's transport may retry each attempt once
+	// Allow two requests per attempt, because upstream.RoundTrip resends a GET once if a reused connection
+	// breaks.
+	if got := w.node("n1").requests() - before; got > 2*maxDeliveries {
 		t.Errorf("a request that breaks the application was sent %d times", got)
 	}
 }
 
-// An HTTP/1.0 request without a Host header gets the address that the client dialed, and trailers are
-// forwarded.
+// If an HTTP/1.0 request has no Host header, the application sees the address that the client dialed as the
+// host. Request trailers also reach the application.
 func TestHostAndTrailers(t *testing.T) {
 	got := make(chan *http.Request, 1)
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {

@@ -59,13 +59,14 @@ func (r Route) Validate() error {
 // Rules control how requests are routed and how long they may wait.
 type Rules struct {
 	// AlwaysPrimary lists path patterns whose requests go to the primary regardless of method. "*" in a pattern
-	// matches any text. Default none.
+	// matches any text. Passthrough takes precedence if both lists match. Default none.
 	AlwaysPrimary []string
-	// Passthrough lists path patterns that do not use a database. Their requests go straight to the local
-	// application regardless of method, and get no bookmark. Default none.
+	// Passthrough lists patterns for paths that do not use a database. Their requests go straight to the local
+	// application regardless of method, and the responses carry no database positions (no Lsnode-Bookmark
+	// header or cookie). Default none.
 	Passthrough []string
-	// Wait is how long a read waits for the local replica to reach the client's bookmark before it is forwarded
-	// to the primary. Default 250ms; negative disables waiting.
+	// Wait is how long a read waits for the local replica to receive the commits that the client has already
+	// seen. After that, the read is forwarded to the primary. Default 250ms; negative disables waiting.
 	Wait time.Duration
 	// Hold is how long a request is held and retried while no application can handle it. Default 10s; negative
 	// disables holding.
@@ -119,7 +120,7 @@ type Config struct {
 	// MaxConns limits client connections, each of which may need a second connection to the application. The
 	// default is a quarter of the open file limit.
 	MaxConns int
-	Count    func(result Outcome) // called with the outcome of each request; optional
+	Count    func(result Outcome) // optional callback that counts the outcomes of client requests
 	Logger   *slog.Logger         // default slog.Default()
 }
 

@@ -23,24 +23,29 @@ const (
 	maxRetryInterval = 25 * time.Millisecond
 )
 
-// delivery is the state of one request across all attempts to deliver it to an application. It is used by a
-// single goroutine.
+// delivery is the state of one request across all attempts to deliver it to an application. Only the request's
+// handler goroutine modifies it, except for the body field, which is safe for concurrent use.
 type delivery struct {
 	p        *Proxy
 	w        http.ResponseWriter
 	class    class
-	fromPeer bool  // true if another node's proxy forwarded the request; that proxy sets the client's cookies
-	marks    Marks // positions that the client has seen, from its header and cookies
-	body     replay
-	began    time.Time
+	fromPeer bool // true if another node's proxy forwarded the request; that proxy sets the client's cookies
+	// marks holds the database positions that the client has already seen, as sent in the request's
+	// Lsnode-Bookmark header and cookies.
+	marks Marks
+	body  replay
+	began time.Time
 
-	// marksLost is true if the client's bookmark names an unknown database or commits that the cluster has
-	// lost. The response then replaces the client's cookies.
-	marksLost  bool
-	appDown    bool // the last attempt was a local read that failed, so the next one skips the local application
+	// marksLost is true if the positions that the client sent name an unknown database, or commits that the
+	// cluster has lost. The response then replaces the positions in the client's cookies.
+	marksLost bool
+	// appDown is true if the last attempt was a read that failed on this follower's application. The next
+	// attempt then goes to the primary, if there is one.
+	appDown    bool
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
-	// this node's epoch if it was the writable primary when its application got the request, otherwise 0
+	// writable is this node's epoch if the node was the writable primary when it passed the request to its
+	// application, and otherwise 0.
 	writable uint64
 	before   Marks // local database positions just before the application got the request; only with Rules.Sync
 }
@@ -77,8 +82,8 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	}
 }
 
-// maxDeliveries limits how many times a request is delivered without a response, because the request itself
-// may be crashing the application.
+// maxDeliveries limits the number of attempts that may have reached an application without producing a
+// response. The limit exists because the request itself may be crashing the application.
 const maxDeliveries = 3
 
 // isPermanent reports whether the request must not be retried after err.
@@ -118,10 +123,12 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 	return Failed, errNoPrimary
 }
 
-// waitForReplica reports whether the local replicas have reached the positions that the client has seen. It
-// returns false immediately if those positions are unknown or can never be reached. If another node is
-// primary, it waits up to Rules.Wait. Otherwise it waits up to maxRetryInterval, and leaves further retries
-// to the caller.
+// waitForReplica waits briefly for the local replicas to reach the positions that the client has seen, and
+// reports whether they have. It returns false immediately if those positions are unknown or can never be
+// reached.
+//
+// If another node is primary, the wait lasts up to Rules.Wait. Without such a primary, it lasts up to
+// maxRetryInterval, and the caller retries.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

@@ -19,8 +19,8 @@ var errDrained = errors.New("the application is being restarted")
 func (p *Proxy) Drain(ctx context.Context) (resume func()) {
 	resume = p.requests.close()
 	p.requests.wait(ctx)
-	// Close idle connections, because they lead to the process that is about to stop. A write sent on one
-	// would fail and could not be retried.
+	// Close idle connections, because they lead to the application process that is about to stop. A write
+	// request, such as a POST, would fail on such a connection and could not be retried.
 	p.appTransport.CloseIdleConnections()
 	return resume
 }
@@ -32,12 +32,12 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody delays a request forwarded by another node while the application is drained for a restart. It
-// does so only if the body may be too large for the forwarding proxy to resend. It returns when the drain
-// ends, after Rules.Hold, or when this node is no longer primary.
+// holdLargeBody delays a request that another node has forwarded, while the local application is drained for a
+// restart. It delays only requests whose body may be too large for the forwarding proxy to resend. It returns
+// when the drain ends, after Rules.Hold, or when this node is no longer primary.
 //
-// Smaller requests are refused instead, so that the forwarding proxy can still send them elsewhere if this
-// node dies.
+// A smaller request is not delayed, so the caller refuses it. The forwarding proxy then retries that request,
+// and can send it to a new primary if this node dies.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
 		return

@@ -60,7 +60,7 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	large := strings.Repeat("x", 2*maxReplay)
 	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
 	upload := w.client().async("n3", "POST", "/", large)
-	n.awaitHeld(t, 2) // the read and the upload
+	n.awaitHeld(t, 2) // n1 holds the read and the upload; n2 holds the small write
 	w.node("n2").awaitHeld(t, 1)
 	if n.requests() != 0 {
 		t.Error("the drained application received a request")
@@ -83,7 +83,10 @@ func TestDrainWaitsForRequestsButNotStreams(t *testing.T) {
 			if r.URL.Path == "/events" {
 				w.Header().Set("Content-Type", "text/event-stream")
 				_ = http.NewResponseController(w).Flush()
-				<-t.Context().Done() // the request's context would last for halfCloseGrace
+				// Keep the stream open until the test ends. Waiting for the request's context instead would
+				// delay the test's cleanup, because the proxy keeps a request alive for halfCloseGrace after
+				// the client disconnects.
+				<-t.Context().Done()
 				return
 			}
 			close(entered)

@@ -41,10 +41,12 @@ type fakeNode struct {
 	front *httptest.Server
 	proxy *Proxy
 	peers *Peers
-	txid  walstream.TXID // the counter as seen by local readers; guarded by w.mu
-	moved chan struct{}  // closed and replaced when txid is set; guarded by w.mu
-	got   []string       // requests that the application received; guarded by w.mu
-	syncs int            // number of calls to Sync; guarded by w.mu
+	// txid is this node's copy of the fake database, a counter that each write increments. It also serves as
+	// the node's transaction ID. It is guarded by w.mu.
+	txid  walstream.TXID
+	moved chan struct{} // closed and replaced when txid is set; guarded by w.mu
+	got   []string      // requests that the application received; guarded by w.mu
+	syncs int           // number of calls to Sync; guarded by w.mu
 }
 
 func newFakeCluster(t *testing.T, rules Rules, app func(n *fakeNode) http.HandlerFunc) *fakeCluster {

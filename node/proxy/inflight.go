@@ -11,14 +11,16 @@ import (
 type inFlight struct {
 	mu    sync.Mutex
 	count int           // guarded by mu
-	idle  chan struct{} // closed when count drops to zero; nil if there is no waiter; guarded by mu
+	idle  chan struct{} // created by wait; closed and cleared when count drops to zero; guarded by mu
 
-	// closed counts the calls of close that have not been undone; tryEnter fails while it is above zero. It is
-	// incremented with mu held, so that no tryEnter succeeds after close has returned.
+	// closed is the number of calls to the close method whose reopen function has not been called yet. While it
+	// is above zero, tryEnter admits no requests. It is incremented with mu held, so that no tryEnter succeeds
+	// after the close method has returned.
 	closed atomic.Int32
 }
 
-// tryEnter counts a request and returns true, unless close is in effect.
+// tryEnter counts a new request as in flight and returns true. While new requests are blocked (see
+// [inFlight.close]), it returns false instead.
 func (f *inFlight) tryEnter() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -29,7 +31,7 @@ func (f *inFlight) tryEnter() bool {
 	return true
 }
 
-// close makes tryEnter fail until reopen is called.
+// close blocks new requests: tryEnter fails until the returned function is called.
 func (f *inFlight) close() (reopen func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,6 +74,7 @@ func (f *inFlight) wait(ctx context.Context) {
 	}
 }
 
-// Settle blocks until no write is in flight at the local application, or ctx is done. If [View.Writable] is
-// already zero, no new write can start.
+// Settle blocks until the local application has finished all write requests from this proxy, or ctx is done. To
+// keep new writes from starting, the caller must first make this node unwritable, so that [View.Writable] is
+// zero.
 func (p *Proxy) Settle(ctx context.Context) { p.writes.wait(ctx) }

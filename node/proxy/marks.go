@@ -13,27 +13,28 @@ import (
 // The header and cookies that carry a client's database positions ([Marks]) in requests and responses.
 const (
 	HeaderBookmark = "Lsnode-Bookmark"
-	CookieBookmark = "Lsnode-Bookmark" // positions after the client's latest write
-	CookieSeen     = "Lsnode-Seen"     // positions that the client has read
+	CookieBookmark = "Lsnode-Bookmark" // makes a client read its own writes
+	CookieSeen     = "Lsnode-Seen"     // keeps a client's reads from going back in time
 )
 
 // maxMarks is the size limit for the encoded database positions ([Marks]), because browsers reject cookies
 // larger than 4 KiB.
 const maxMarks = 3500
 
-// unknownText is the bookmark of a client whose database positions are unknown ([Marks].Unknown). Only the
-// primary can serve such a client, because any replica may be behind what it has seen.
+// unknownText replaces the database positions in a header or cookie if it is unknown which commits the client
+// has seen. Only the primary can serve such a client, because any replica may lack some of those commits.
 const unknownText = "*"
 
 // Marks holds, for each database, the newest position that a client has seen. The zero value means that the
 // client has seen nothing.
 type Marks struct {
-	At      map[string]walstream.Position // by database name; never contains a zero position
+	At      map[string]walstream.Position // keyed by database name
 	Unknown bool                          // the client may have seen commits beyond At
 }
 
-// String encodes the marks as "NAME=BOOKMARK&…", sorted by name, which needs no quoting in a header or
-// cookie. It returns "*" if the marks are unknown or the text would be too long.
+// String encodes the database positions as "NAME=BOOKMARK&…", sorted by database name, where BOOKMARK is a
+// position in text form. The result needs no quoting in a header or cookie. It is "*" if m.Unknown is set or
+// the text would be too long.
 func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
@@ -52,9 +53,9 @@ func (m Marks) String() string {
 	return string(text)
 }
 
-// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bare bookmark without
-// a database name, as the sync API returns it. Such a bookmark applies to the database named by sole, and is
-// an error if sole is empty.
+// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bare bookmark (one
+// position in text form, without a database name), as the sync API returns it. The sole argument names the
+// database for a bare bookmark; if that argument is empty, a bare bookmark is an error.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":
@@ -107,9 +108,10 @@ func (m Marks) aheadOf(o Marks) bool {
 	return false
 }
 
-// requestMarks merges the database positions in a request's header and cookies. An invalid header is an
-// error. An invalid cookie is ignored, because the client has no control over it. soleDatabase returns the
-// database to assume for a bookmark without a name.
+// requestMarks returns the newest position of each database that the client has seen, according to the
+// request's Lsnode-Bookmark header and cookies. An invalid header is an error. An invalid cookie is ignored,
+// because the client has no control over it. If a position comes without a database name, the soleDatabase
+// callback supplies the name.
 func requestMarks(r *http.Request, soleDatabase func() string) (Marks, error) {
 	if r.Header[HeaderBookmark] == nil && r.Header["Cookie"] == nil {
 		return Marks{}, nil

@@ -2,5 +2,6 @@
 
 package proxy
 
-// wouldBlock cannot inspect a socket on this system, so connections are not reused.
+// wouldBlock always returns false, because it cannot inspect a socket on this system. The idleConns pool
+// therefore never reuses a connection.
 func wouldBlock(uintptr) bool { return false }

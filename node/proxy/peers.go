@@ -19,7 +19,7 @@ import (
 // this node is primary, and never forwards them again. It is safe for concurrent use.
 type Peers struct {
 	proxies     []*Proxy
-	toApp       []*httputil.ReverseProxy // for each proxy, the reverse proxy to its application
+	toApp       []*httputil.ReverseProxy // toApp[i] sends requests to the application behind proxies[i]
 	logger      *slog.Logger
 	lastRequest atomic.Pointer[time.Time] // time of the latest request
 	conns       *listener.Inbox
@@ -32,7 +32,9 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 	s := &Peers{proxies: proxies, logger: logger, linger: lingerTime, conns: listener.NewInbox()}
 	for _, p := range proxies {
 		s.toApp = append(s.toApp, p.newReverseProxy(p.appTransport, func(r *httputil.ProxyRequest) {
-			copyForwarded(r) // the forwarding proxy has already set these headers
+			// Keep the X-Forwarded-* headers as the forwarding node set them, because only that node saw the
+			// client. ReverseProxy drops these headers unless they are copied.
+			copyForwarded(r)
 			p.addVia(r)
 		}))
 	}
@@ -42,13 +44,14 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 // Offer accepts a connection from another node's proxy.
 func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 
-// lingerTime is how long Peers keeps its connections open at shutdown, refusing requests. Otherwise a proxy
-// that does not yet know of the change of primary could send a write on a closing connection, and never
-// learn whether it arrived.
+// lingerTime is how long Peers keeps its connections open at shutdown, so that it can explicitly refuse late
+// requests. Another node's proxy may not know yet that the primary has changed. If it sent a write on a closing
+// connection, it could not tell whether the write had arrived.
 const lingerTime = 500 * time.Millisecond
 
-// Run serves the connections passed to Offer until ctx is done, and then returns nil. If it has received a
-// request within idleTimeout, it first keeps the connections open for lingerTime.
+// Run serves the connections passed to Offer until ctx is done, and then shuts down and returns nil. If a
+// request has arrived within the last idleTimeout, another node may still have a connection open. Run then
+// delays the shutdown by lingerTime, so that a late request gets a response instead of a broken connection.
 func (s *Peers) Run(ctx context.Context) error {
 	serveCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

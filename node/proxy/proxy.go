@@ -35,7 +35,8 @@ type Proxy struct {
 	remote        *httputil.ReverseProxy
 	held          atomic.Int64 // number of requests being held for a retry
 	writes        inFlight     // writes in flight at the local application
-	// requests in flight at the local application, except open WebSockets and event streams; closed by Drain
+	// requests counts the requests in flight at the local application, except open WebSockets and event
+	// streams. Drain uses it to block new requests and to wait for the current ones.
 	requests inFlight
 }
 
@@ -65,8 +66,8 @@ const (
 )
 
 // Run serves clients on ln until ctx is done. It then closes ln, gives requests in flight a few seconds to
-// finish, and returns nil. While requests are waiting for a retry, it extends that time to about
-// Rules.Hold. If serving fails earlier, it returns the error.
+// finish, and returns nil. If requests are still waiting for a retry, Run waits longer, up to about Rules.Hold
+// in total. If serving fails before ctx is done, Run returns the error.
 func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 	defer p.appTransport.CloseIdleConnections()
 	defer p.peerTransport.CloseIdleConnections()
@@ -78,9 +79,9 @@ func (p *Proxy) Run(ctx context.Context, ln net.Listener) error {
 // CloseIdle closes idle connections to other nodes. Later requests open new ones.
 func (p *Proxy) CloseIdle() { p.peerTransport.CloseIdleConnections() }
 
-// run serves HTTP on ln until ctx is done, with at most maxConns connections, or without a limit if that is
-// 0. During shutdown it calls keepWaiting after every shutdownTimeout, and aborts the remaining requests
-// once that returns false.
+// run serves HTTP on ln until ctx is done. It allows at most maxConns connections; 0 means no limit. During
+// shutdown it waits for unfinished requests, and calls keepWaiting after every shutdownTimeout. When
+// keepWaiting returns false, run aborts those requests.
 func run(ctx context.Context, ln net.Listener, h http.Handler, maxConns int, logger *slog.Logger,
 	keepWaiting func(since time.Duration) bool) error {
 	requests, endRequests := context.WithCancel(context.WithoutCancel(ctx))
@@ -169,7 +170,8 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	t := &delivery{p: p, w: w, class: p.classify(r), marks: marks}
 	t.body.src = r.Body
-	// Receive a small body before any time limit starts, so that a slow client occupies no application.
+	// Read a small request body into the buffer before the delivery timeouts start. A client that sends slowly
+	// then neither uses up those timeouts nor keeps the application waiting.
 	if r.ContentLength > 0 && !needsDuplex(r) {
 		if _, err := io.Copy(io.Discard, t.body.reader()); err != nil {
 			p.refuse(w, http.StatusBadRequest, "read the request body: "+err.Error())

@@ -64,8 +64,8 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// If a follower becomes primary during a read, the application may see a commit that has no position yet.
-// The response's bookmark must therefore be "*" (unknown).
+// If a follower becomes primary during a read, the response must report its database positions as unknown
+// ("*"). On a primary, the application can see a commit before lsnode has assigned it a position.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -94,7 +94,7 @@ func TestReadWaitsForCopy(t *testing.T) {
 	(<-done).want(t, 200, "n2 reads 2")
 }
 
-// A client without cookies can send the bookmark header instead.
+// A client without cookies can state which commits it has seen in the Lsnode-Bookmark header instead.
 func TestBookmarkHeader(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	mark := w.client().do("n1", "POST", "/", "").header.Get(HeaderBookmark)
@@ -109,8 +109,8 @@ func TestBookmarkHeader(t *testing.T) {
 	w.client().send(r).want(t, 400, "not a bookmark")
 }
 
-// If a client's bookmark was lost in a failover, its read goes to the primary and both of its cookies are
-// replaced.
+// If a commit that a client has seen was lost in a failover, the client's next read goes to the primary. The
+// response replaces both cookies that record the client's database positions, Lsnode-Bookmark and Lsnode-Seen.
 func TestLostBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	c := w.client()
@@ -181,7 +181,7 @@ func TestDeadPrimary(t *testing.T) {
 // If the application drops the connection during a write, the write is not retried, because it may have
 // been executed.
 func TestBrokenOff(t *testing.T) {
-	for _, node := range []string{"n1", "n2"} { // handled locally, then forwarded
+	for _, node := range []string{"n1", "n2"} { // n1 is the primary; n2 forwards to it
 		w := newFakeCluster(t, Rules{Hold: 20 * time.Second}, func(n *fakeNode) http.HandlerFunc {
 			return func(rw http.ResponseWriter, r *http.Request) {
 				if n.requests() == 1 {
@@ -201,7 +201,7 @@ func TestBrokenOff(t *testing.T) {
 		}
 		w.node("n1").got = nil
 		w.node(node).proxy.cfg.Rules.AlwaysPrimary = []string{"/*"}
-		w.client().do(node, "GET", "/", "").want(t, 200, "n1 reads 1") // a safe request is retried
+		w.client().do(node, "GET", "/", "").want(t, 200, "n1 reads 1") // unlike the POST, a GET is retried
 	}
 }
 
@@ -218,8 +218,8 @@ func TestApplicationNotUp(t *testing.T) {
 	w.client().do("n2", "GET", "/", "").want(t, 503, "It is safe to retry")
 }
 
-// A write fails with 502 and is not retried if the node stops being primary before it has captured the
-// write's commits.
+// If a node stops being primary while its application handles a write, the client gets 502 and the write is not
+// retried.
 func TestDeposedMeanwhile(t *testing.T) {
 	for _, node := range []string{"n1", "n2"} {
 		var w *fakeCluster
@@ -261,7 +261,8 @@ func TestFailureIsPassedOn(t *testing.T) {
 	}
 }
 
-// If a write's position is unknown, the client reads from the primary until it receives a known position.
+// If the primary cannot determine which commit a write produced, the client's reads go to the primary. They
+// return to the follower once a response has given the client an exact database position.
 func TestUnknownBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	w.failing = errors.New("the disk is full")
@@ -284,7 +285,8 @@ func TestSync(t *testing.T) {
 	}
 }
 
-// Settle waits for a write in flight. Once the node is no longer primary, a new write is rejected.
+// Proxy.Settle blocks until the application has finished the write request that it is handling. Once the node
+// is no longer primary, a new write is rejected.
 func TestSettle(t *testing.T) {
 	began, end := make(chan struct{}), make(chan struct{})
 	w := newFakeCluster(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {

@@ -16,8 +16,9 @@ func withHost(u *url.URL, host string) *url.URL {
 	return &to
 }
 
-// processResponse checks a response and adds its bookmark before it is passed on. If it returns an error,
-// the response is discarded.
+// processResponse prepares a response for the client or the forwarding proxy. Unless the path uses no database,
+// it adds the database positions that the response may reflect (the Lsnode-Bookmark header). If processResponse
+// returns an error, the response is discarded.
 func (t *delivery) processResponse(resp *http.Response) error {
 	local := resp.Request.URL.Host == applicationHost
 	var marks Marks
@@ -33,8 +34,9 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		// The database positions could not be confirmed, but the application responded with 5xx, so it has not
-		// acknowledged a commit that could be lost. Pass the response on with an unknown bookmark.
+		// An error here means that the request's commits may be lost. But the application responded with 5xx,
+		// so it has not promised the client any commit. Pass the response on, and report the database positions
+		// as unknown.
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
@@ -57,8 +59,8 @@ func (t *delivery) processResponse(resp *http.Response) error {
 	return nil
 }
 
-// setBookmark writes the given database positions to the response's bookmark header and, where needed, its
-// cookies.
+// setBookmark writes the given database positions to the response's Lsnode-Bookmark header and, where needed,
+// to its cookies.
 func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	text := marks.String()
 	if text == "" {
@@ -66,7 +68,8 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	// true if the positions in the client's cookies are lost or unknown, so the cookies must be replaced
+	// The client's cookies record which commits it has seen. Replace the cookies if those commits were lost, or
+	// if the client sent "*" (unknown). Otherwise its reads would keep going to the primary.
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
@@ -94,7 +97,7 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
 	case err != nil:
-		// The write is committed locally and will be captured, but its position is not known yet.
+		// The application has handled the write, but lsnode could not determine the position of its commits.
 		t.p.cfg.Logger.Warn("the response to a write has no bookmark; the client's reads go to the primary until it receives one",
 			"error", err)
 		marks = Marks{Unknown: true}
@@ -114,8 +117,9 @@ func (p *Proxy) syncBaseline() Marks {
 	return p.cfg.Cluster.Seen()
 }
 
-// sync waits until every database that has advanced since the request was delivered is durable on a quorum.
-// It fails if the positions are unknown.
+// sync waits until a quorum has the commits of a write request on disk. The marks argument holds the database
+// positions after the request. sync skips databases that have not advanced since the request was passed to the
+// application. It fails if marks.Unknown is set.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)

@@ -34,7 +34,8 @@ func wantStatus(t *testing.T, in *bufio.Reader, code int) *http.Response {
 	return resp
 }
 
-// Node.js clients send the body again for every "100 Continue", so there must be exactly one.
+// A client that sends "Expect: 100-continue" gets exactly one "100 Continue". Node.js clients send the body
+// again for each one.
 func TestOneContinue(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	for _, name := range []string{"n1", "n2"} {

@@ -10,11 +10,13 @@ import (
 // writeErrorDelay limits how long an uploadConn withholds a write error.
 const writeErrorDelay = time.Second
 
-// uploadConn is a connection that withholds a write error until it is closed, or for writeErrorDelay.
+// uploadConn is a connection whose Write delays returning an error until Close is called or writeErrorDelay has
+// passed.
 //
 // A server that rejects an upload often responds and closes the connection without reading the body. An
-// [net/http.Transport] reports whichever it sees first, the response or the failed write. The delay lets it
-// read the response. If there is none, the read fails too, and the Transport closes the connection.
+// [net/http.Transport] reports whichever it sees first, the response or the failed write. The delay gives the
+// Transport time to read the response. If there is no response, the read fails too, and the Transport closes
+// the connection.
 type uploadConn struct {
 	net.Conn
 	closed     chan struct{}
@@ -44,7 +46,8 @@ func (c *uploadConn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite passes on the half-close of an upgraded connection.
+// CloseWrite closes the sending side of the underlying connection, so that a half-close works on an upgraded
+// connection such as a WebSocket.
 func (c *uploadConn) CloseWrite() error {
 	if conn, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return conn.CloseWrite()

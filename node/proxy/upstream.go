@@ -67,7 +67,7 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 		trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
 		return u.duplex.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	}
-	// With the body in memory, the request is sent in one write.
+	// Read the body into memory first, so that net/http does not flush the header separately before the body.
 	body := make([]byte, r.ContentLength)
 	if len(body) > 0 {
 		if _, err := io.ReadFull(r.Body, body); err != nil {
@@ -107,7 +107,7 @@ func needsDuplex(r *http.Request) bool {
 }
 
 // exchange sends r on c and reads the response header. It closes c on an error, or as soon as the request's
-// context ends. Otherwise the response body releases c.
+// context ends. Otherwise c is returned to the pool or closed once the response body has been read or closed.
 func (u *upstream) exchange(c *upstreamConn, r *http.Request) (*http.Response, error) {
 	stop := context.AfterFunc(r.Context(), c.close)
 	resp, err := c.roundTrip(r)
@@ -150,7 +150,7 @@ func newUpstreamConn(conn net.Conn, host string) *upstreamConn {
 	return c
 }
 
-func (c *upstreamConn) close() { _ = c.conn.Close() } // nothing is left to flush
+func (c *upstreamConn) close() { _ = c.conn.Close() } // the caller is discarding the connection, so an error is irrelevant
 
 // roundTrip writes r and returns the final response. It reports informational responses, such as 103 Early
 // Hints, to the request's trace.
@@ -188,13 +188,15 @@ func (c *upstreamConn) roundTrip(r *http.Request) (*http.Response, error) {
 // upstreamBody is a response body that releases its connection when it has been read or closed. It is used
 // by one goroutine.
 type upstreamBody struct {
-	ctx      context.Context // the request's context
-	src      io.Reader
-	conn     *upstreamConn // nil once released
-	idle     *idleConns
-	stop     func() bool // stops the cancellation of ctx from closing conn; returns false if that has already begun
-	reusable bool        // the server allows another request on conn
-	err      error       // the error that ended the body, including io.EOF
+	ctx  context.Context // the request's context
+	src  io.Reader
+	conn *upstreamConn // nil once released
+	idle *idleConns
+	// stop unregisters the callback that closes conn when ctx is done. It returns false if the callback has
+	// already started.
+	stop     func() bool
+	reusable bool  // the server allows another request on conn
+	err      error // the error that ended the body, including io.EOF
 }
 
 // Read implements [io.Reader].
@@ -219,8 +221,8 @@ func (b *upstreamBody) Close() error {
 	return nil
 }
 
-// release returns the connection to the pool if the response is complete and nothing follows it, and
-// otherwise closes the connection.
+// release returns the connection to the pool if it can carry another request, and otherwise closes it. Reuse
+// requires a complete keep-alive response with no data after it, and a request that was not canceled.
 func (b *upstreamBody) release(complete bool) {
 	c := b.conn
 	if c == nil {

@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// scriptedServer returns an upstream whose server answers each request with the text that respond returns
-// for it. The server closes the connection after the text if hangUp is true, and then signals closed.
+// scriptedServer starts a server and returns an upstream that connects to it. The server answers each request
+// with the text that the respond callback returns. If the callback also returns true, the server then closes
+// the connection and sends on the returned channel.
 func scriptedServer(t *testing.T, respond func(request int) (text string, hangUp bool)) (u *upstream, dials *atomic.Int32, closed chan struct{}) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -79,7 +80,7 @@ func TestUpstreamConnectionReuse(t *testing.T) {
 	const first, second = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n2"
 	for _, tt := range []struct {
 		name, response string
-		hangUp         bool // after the first response
+		hangUp         bool // the server closes the connection after its first response
 		dropSecond     bool // close the connection instead of answering the second request
 		method, want   string
 		dials          int32

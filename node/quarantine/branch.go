@@ -31,17 +31,19 @@ const branchVersion = 1
 // written by older versions have no such file.
 type Branch struct {
 	Version int `json:"version"`
-	// PageCount is the database size in pages at the branch point, or 0 if unknown.
+	// PageCount is the database size in pages before the node's history diverged from the cluster's, or 0 if
+	// unknown.
 	PageCount uint32 `json:"page_count,omitempty"`
 	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images holds page contents as they were before the quarantined commits. It covers the pages in Changed
-	// whose old content was still in the log, and possibly other pages. It is nil if there are none.
+	// Images holds the contents that pages had before the node's history diverged from the cluster's. It covers
+	// the pages listed in the Changed field whose old content was still in the transaction log, and possibly
+	// other pages. It is nil if there are none.
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch atomically and durably stores b, the database's state where the quarantined commits diverged,
-// in the entry with the given ID.
+// KeepBranch atomically and durably stores b in the quarantine entry with the given ID. The b argument
+// describes the database as it was before the entry's commits.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -81,12 +83,13 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	return errors.Join(f.Close(), durable.SyncDir(dir))
 }
 
-// BranchPoint reconstructs the database as of entry.From in a new, ordinary SQLite file at path, and
-// verifies it against the checksum in entry.From. If it cannot reconstruct the exact state, it returns
-// false and leaves no file at path.
+// BranchPoint reconstructs a database as it was before the commits in the given quarantine entry, that is, at
+// position entry.From. It writes a new, ordinary SQLite file at path and verifies it against that position's
+// checksum. If it cannot reconstruct the exact state, it returns false and leaves no file at path.
 //
-// The now argument is the path of a plain copy of the cluster's current database. That copy supplies the
-// pages whose old content the entry lacks, on the assumption that they have not changed since.
+// The argument named "now" is the path of a plain copy of the cluster's current database. If a page's old
+// content was not saved in the quarantine entry, BranchPoint takes the page from that copy and assumes that the
+// cluster has not changed it.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	defer func() {
 		if !exact || err != nil {
@@ -199,12 +202,13 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run writes the reconstructed database in three steps, each of which overwrites the previous one:
+// run writes the database as it was before the quarantined commits (commits that the node had but the cluster
+// lacks). It works in three steps, and a later step may overwrite pages of an earlier one:
 //
-//  1. Copy the quarantined database.
-//  2. Copy from the cluster's current database the pages that the quarantined commits changed or truncated
-//     away.
-//  3. Write the saved images, which hold the exact old content of their pages.
+//  1. Copy the quarantined database, which includes those commits.
+//  2. Replace each page that those commits changed or truncated with the page from the cluster's current
+//     database.
+//  3. Write the pages from the images argument, which holds exact page contents from before those commits.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -284,8 +288,9 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced undoes [asPlainFile]: it sets the file format versions in page 1 to those of a replica, which is
-// in WAL mode and fenced (marked read-only). The page's checksum then matches the original's, because the
-// database checksum covers the WAL byte (and ignores the fence byte). A checksum stored at the end of page 1
-// also becomes valid again.
+// asFenced undoes [asPlainFile], so that page 1 has the same checksum as in the original database. It sets the
+// two file format version bytes to a replica's values.
+//
+// Byte 19 selects WAL mode, and the database checksum covers it. Byte 18 marks a replica as read-only (fenced).
+// The database checksum ignores byte 18, but a checksum that is stored at the end of page 1 depends on it.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

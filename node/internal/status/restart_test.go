@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// Replaying the Raft log after a restart produces no events, but local observations and later changes do.
+// Old changes that Raft replays from its log after a restart produce no events. The node still reports changes
+// that it observes itself, primaries that it missed while it was down, and changes after the replay.
 func TestRestartReplaysNoEvents(t *testing.T) {
 	empty := view{replaying: true, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive}}
 	early := baseView()

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// Timing returns the timing level that this node uses, and the reason for it, in API form.
+// Timing returns, in API form, this node's timing level (the preset that determines the lease duration and
+// Raft's timeouts) and the reason why that level applies.
 func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	t := &api.Timing{Level: current.Level().String(), LeaseMS: float64(current.Lease) / float64(time.Millisecond)}
 	newest, changed := s.Timing()
@@ -20,8 +21,8 @@ func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	case changed:
 		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
 	case current.Level() != lease.LevelLAN:
-		// In a cluster with older versions, the level is not replicated. This node infers it from the length of the
-		// primary's lease.
+		// The replicated state records no timing level, as in a cluster with older lsnode versions. This node
+		// has therefore derived its timing level from the duration of the primary's lease.
 		t.Reason = "adopted from the primary's lease"
 	}
 	return t
@@ -33,8 +34,8 @@ func TimingChange(c state.TimingChange) api.TimingChange {
 		Cause: string(c.Cause), Reason: c.Reason}
 }
 
-// timingEvents returns an event for each change of the timing level that was recorded since the previous
-// view.
+// timingEvents returns an event for each change of the timing level (the preset for lease and election
+// timeouts) that is recorded in v but not in the previous view.
 func (v view) timingEvents(was view) (all []events.Event) {
 	var seen uint64
 	if n := len(was.timing); n > 0 {

@@ -16,7 +16,7 @@ import (
 type view struct {
 	replaying bool // Raft may still be replaying its log after a start
 
-	terms        []termView // the cluster's past and current primaries, oldest first
+	terms        []termView // the cluster's recent primaries, oldest first
 	members      map[string]memberView
 	removed      map[string]string // names of former primaries that are no longer members, by ID
 	databases    []string
@@ -25,11 +25,13 @@ type view struct {
 	archiveVotes bool      // the archive is a voter
 	guard        api.Guard
 	token        tokenView
-	timing       []state.TimingChange // oldest first
+	timing       []state.TimingChange // recent changes of the timing level, oldest first
 }
 
 type tokenView struct {
-	to, phase string // target key ID and phase of a rotation in progress
+	// to is the key ID of the new token while the cluster's token is being rotated, and phase is the current
+	// step of that rotation. Both are empty if no rotation is in progress.
+	to, phase string
 	keyID     string // key ID of the cluster's current token; "" before the first rotation
 }
 
@@ -119,7 +121,8 @@ func (v view) tokenChanges(was view) []events.Event {
 // lateGuard returns a warning event: the guard (the node's watchdog process) made the databases read-only so
 // late that another node may already have been primary.
 func (v view) lateGuard() events.Event {
-	// on error the time is zero, and the event gets the current time
+	// Ignore a parse error. The returned event then has a zero Time, which events.Log.Add replaces with the
+	// current time.
 	at, _ := time.Parse(time.RFC3339Nano, v.guard.LateAt)
 	return events.Event{Type: events.Guard, Change: events.ChangeLate, Time: at, Reason: fmt.Sprintf(
 		"the guard fenced the databases late, so another node may already have been writable (%d in total, "+
@@ -127,9 +130,11 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether a lateGuard event is still owed for an incident during a previous run
-// of the node. It returns false if the stored events include one. It also returns false if all stored events
-// are newer than the incident, because its event may have expired.
+// lateGuardUnreported reports whether the node must still emit a warning that its guard (the watchdog process)
+// made the databases read-only too late. The guard may have done so while the node was down.
+//
+// It returns false if the stored events already include that warning. It also returns false if no stored event
+// predates the incident, because the warning may have been emitted and discarded since.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {

@@ -18,7 +18,7 @@ type Watcher struct {
 	Cluster   *cluster.Cluster
 	Archives  *archiving.Archives
 	Events    *events.Log
-	Guard     func() api.Guard              // returns the status of this node's guard
+	Guard     func() api.Guard              // returns the status of this node's watchdog process
 	OnPrimary func(id string, epoch uint64) // called when a new primary is observed
 }
 
@@ -29,16 +29,17 @@ const (
 	archivePollInterval = 5 * time.Second
 	// commitInterval is the minimum time between two commit events of a database.
 	commitInterval = 250 * time.Millisecond
-	// commitSleepFactor limits the cost of finding modified tables to about a tenth of one CPU: after each
-	// round, DirtySet.Run sleeps at least this many times as long as the round took.
+	// commitSleepFactor limits the time spent on producing commit events to about a tenth of one CPU. After
+	// each pass over the changed databases, DirtySet.Run sleeps at least this many times as long as the pass
+	// took.
 	commitSleepFactor = 10
 )
 
-// observe returns the current view. Computing the archive state inspects every database, so observe reuses
-// the previous view's archive state until it is archivePollInterval old.
+// observe returns a snapshot of the cluster. Computing the archive state inspects every database, so observe
+// reuses the archive state of the previous snapshot until that state is archivePollInterval old.
 func (w *Watcher) observe(now time.Time, was *view) view {
-	// Check whether Raft is still replaying its log before reading the state. In the other order, an old state
-	// from the replay could be taken as current.
+	// First check whether Raft is still replaying its log, and only then read the cluster state. In the
+	// opposite order, the replay could finish in between, and an outdated state would be treated as current.
 	replaying := (was == nil || was.replaying) && !w.caughtUp()
 	s := w.Cluster.State()
 	v := view{members: map[string]memberView{}, databases: s.Databases, archiveVotes: w.Cluster.ArchiveVote().Votes,
@@ -69,7 +70,8 @@ func (w *Watcher) observe(now time.Time, was *view) view {
 	return v
 }
 
-// caughtUp reports whether the replicated state is at least as new as it was when this node started.
+// caughtUp reports whether Raft has replayed its log since this node started, so that the replicated state is
+// up to date.
 func (w *Watcher) caughtUp() bool {
 	_, current := w.Cluster.Current()
 	return current && w.Cluster.Raft.CaughtUp()

@@ -17,14 +17,14 @@ var ErrNoZone = errors.New("the time has no offset; add one, as in 2006-01-02T15
 
 // ParseTime parses a point in time:
 //
-//   - a date with an optional time of day and zone: "2026-12-26T02:00:00Z", "2026-12-26 02:00+01:00",
-//     "26 Dec 2026 2:00 pm", or the output of date(1), git log or a web server's access log;
+//   - a date with an optional time of day and zone: "2026-12-26T02:00:00Z", "2026-12-26 02:00+01:00", "26 Dec
+//     2026 2:00 pm", or the output of date(1), git log or a web server's access log;
 //   - a time of day alone, or after "today" or "yesterday";
 //   - a duration before now: "2d", "-90m" or "3 hours ago";
 //   - "now", or Unix time in seconds or milliseconds.
 //
-// A time without a zone is interpreted in local. If local is nil, such a time is an [ErrNoZone] error.
-// ParseTime never guesses: a text with two possible meanings is an error that names both.
+// A date or time of day without a zone is interpreted in the zone given by the local argument. If that argument
+// is nil, the error wraps [ErrNoZone]. An ambiguous text, such as "01/02/2026", is also an error.
 func ParseTime(text string, now time.Time, local *time.Location) (time.Time, error) {
 	at, err := parseTime(strings.Join(strings.Fields(text), " "), now, local)
 	if err != nil {
@@ -33,7 +33,7 @@ func ParseTime(text string, now time.Time, local *time.Location) (time.Time, err
 	return at, nil
 }
 
-// unixTime matches ten digits of Unix seconds, followed by milliseconds or by a fraction.
+// unixTime matches ten digits of Unix seconds, optionally followed by milliseconds or by a fraction.
 var unixTime = regexp.MustCompile(`^@?(\d{10})(?:(\d{3})|\.(\d{1,9}))?$`)
 
 func parseTime(text string, now time.Time, local *time.Location) (time.Time, error) {
@@ -110,7 +110,8 @@ func parseAbsolute(text string, now time.Time, local *time.Location) (time.Time,
 var dateLayouts = []string{"2006-1-2", "2006/1/2", "20060102", "2.1.2006", "2/Jan/2006", "2-Jan-2006",
 	"2 Jan 2006", "2 January 2006", "Jan 2 2006", "January 2 2006"}
 
-// parseDate returns midnight UTC of the date in text. A date relative to today requires a time of day.
+// parseDate returns midnight UTC of the date in text. It accepts "today", "yesterday" and an empty text
+// (meaning today) only if hasClock is true, that is, if the user also gave a time of day.
 func parseDate(text string, hasClock bool, today time.Time) (time.Time, error) {
 	midnight := time.Date(today.Year(), today.Month(), today.Day(), 0, 0, 0, 0, time.UTC)
 	switch word := strings.ToLower(text); {
@@ -127,7 +128,7 @@ func parseDate(text string, hasClock bool, today time.Time) (time.Time, error) {
 			return date, nil
 		}
 	}
-	if date, err := time.Parse("Jan 2", text); err == nil { // as in the output of journalctl
+	if date, err := time.Parse("Jan 2", text); err == nil { // a date without a year, as journalctl prints it
 		return time.Time{}, fmt.Errorf(`the year is missing; add it, as in "%s %d 14:00"`, date.Format("Jan 2"), today.Year())
 	}
 	text = strings.ReplaceAll(text, "-", "/")
@@ -166,9 +167,9 @@ var (
 	abbreviation = regexp.MustCompile(`^[A-Za-z]{2,5}$`)
 )
 
-// parseZone returns the zone that text names, or local if text is empty. An abbreviation such as CST is
-// ambiguous, so parseZone returns local together with the abbreviation. The caller must check that the two
-// match.
+// parseZone returns the time zone that text names, or the local zone if text is empty. An abbreviation such as
+// CST can denote several zones, so parseZone returns the local zone together with the abbreviation. The caller
+// must check that the local zone uses that abbreviation.
 func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated string, _ error) {
 	upper := strings.ToUpper(text)
 	if m := offset.FindStringSubmatch(upper); m != nil {
@@ -191,9 +192,10 @@ func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated
 	return local, upper, nil
 }
 
-// resolve returns the instant at which the clocks of zone show the date and time of wall, whose own zone is
-// just a UTC placeholder. If abbreviated is not empty, the zone must have that abbreviation at the instant.
-// Around a change of daylight saving time there may be two such instants or none, and both cases are errors.
+// resolve converts a wall-clock date and time to the instant at which the clocks in zone show it. The wall
+// argument must be labeled as UTC. If abbreviated is not empty, the zone must have that abbreviation at the
+// instant. Around a change of daylight saving time there may be two such instants or none, and both cases are
+// errors.
 func resolve(wall time.Time, zone *time.Location, abbreviated string) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Time{wall.Add(-day), wall.Add(day)} {

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// maxInput limits the length, in bytes, of the text that the parsers match against their regular expressions.
+// maxInput is the maximum length, in bytes, of a text to parse. It does not apply to durations and integers
+// that the standard library can parse.
 const maxInput = 100
 
 const day = 24 * time.Hour
