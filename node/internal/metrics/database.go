@@ -15,40 +15,46 @@ type Database struct {
 
 	CapturedCommits Counter // application commits read from the WAL
 	// Transactions captured for replication. Several commits merged into one transaction count once.
-	CapturedTxns        Counter
-	CapturedPages       Counter // Pages in the captured transactions.
-	CapturedBytes       Counter // Uncompressed bytes of the captured pages.
-	AppliedCommits      Counter // commits made visible on this replica
-	AppliedTxns         Counter
-	ApplyDelay          Histogram // Seconds from receiving a transaction over NATS until readers can see it.
-	SyncTime            Histogram // seconds from a sync request until the commits are durable on a quorum
-	SyncErrors          Counter   // Requests to make commits durable on a quorum that failed or timed out.
-	Fences              Counter   // Times the database was fenced (closed to writers).
-	Gaps                Counter   // Times this replica missed transactions on NATS and had to fetch them.
-	Scans               Counter   // Times the whole file was read and compared with the stored page checksums.
-	Repairs             Counter   // times the replica was repaired by fetching differing pages
-	RepairedPages       Counter
-	Mismatches          Counter // Times the database's content did not match the expected checksum.
-	Quarantined         Counter // Commits saved in quarantine because the cluster continued without them.
-	AuditedPages        Counter // pages read from disk to verify their checksums
-	DamagedPages        Counter // Pages on disk that did not match their checksum, counted at each detection.
-	ServedPages         Counter // Pages read from the file to create or repair other nodes' replicas.
-	ArchiveSegments     Counter // Segments (files of consecutive transactions) written to the archive.
-	ArchiveCompactions  Counter // times archive segments were merged
-	ArchiveSnapshots    Counter // snapshots written to the archive
-	ArchiveDeletes      Counter // objects deleted from the archive
-	ArchiveErrors       Counter // archive jobs that failed and will be retried, and detections of damage in the archive
-	ArchivePages        Counter // pages read from the database for the archive
-	ArchivedAt          Gauge   // Unix time of the last successful write to, or deletion from, the archive
-	Checkpoints         Counter // checkpoints run by this node
-	CheckpointTime      Counter // Seconds spent in WAL checkpoints run by this node.
-	HoldTime            Counter // seconds that writers were blocked so that the WAL could restart
-	PauseTime           Counter // seconds that a replica paused replication so that the WAL could restart
-	Restarts            Counter // Times the WAL restarted, that is, was reused from its beginning.
-	ForcedRestarts      Counter // WAL restarts that required blocking writers
-	PostponedRestarts   Counter // WAL restarts postponed because readers were still using the WAL.
-	LongestHold         Gauge   // Longest time, in seconds, that writers were blocked so that the WAL could restart.
-	RestartPostponedFor Gauge   // seconds for which readers have been preventing a WAL restart, or 0
+	CapturedTxns   Counter
+	CapturedPages  Counter // Pages in the captured transactions.
+	CapturedBytes  Counter // Uncompressed bytes of the captured pages.
+	AppliedCommits Counter // commits made visible on this replica
+	AppliedTxns    Counter
+	ApplyDelay     Histogram // Seconds from receiving a transaction over NATS until readers can see it.
+	// SyncTime is the duration, in seconds, of each successful request to make commits durable on a quorum.
+	SyncTime Histogram
+	// SyncErrors counts the waits for commits to become durable on a quorum that failed or timed out.
+	SyncErrors         Counter
+	Fences             Counter // Times the database was fenced (closed to writers).
+	Gaps               Counter // Times this replica missed transactions on NATS and had to fetch them.
+	Scans              Counter // Times the whole file was read and compared with the stored page checksums.
+	Repairs            Counter // times the replica was repaired by fetching differing pages
+	RepairedPages      Counter
+	Mismatches         Counter // Times this replica's content did not match the expected checksum.
+	Quarantined        Counter // Commits saved in quarantine because the cluster continued without them.
+	AuditedPages       Counter // pages read from disk to verify their checksums
+	DamagedPages       Counter // Pages on disk that did not match their checksum, counted at each detection.
+	ServedPages        Counter // Pages read from the file to create or repair other nodes' replicas.
+	ArchiveSegments    Counter // Segments (files of consecutive transactions) written to the archive.
+	ArchiveCompactions Counter // Times that several files of archived transactions were merged.
+	ArchiveSnapshots   Counter // snapshots written to the archive
+	ArchiveDeletes     Counter // objects deleted from the archive
+	ArchiveErrors      Counter // archive jobs that failed and will be retried, and detections of damage in the archive
+	ArchivePages       Counter // pages read from the database for the archive
+	ArchivedAt         Gauge   // Unix time of the last successful write to, or deletion from, the archive
+	Checkpoints        Counter // Background WAL checkpoints run by this node.
+	CheckpointTime     Counter // Seconds spent in background WAL checkpoints run by this node.
+	HoldTime           Counter // seconds that writers were blocked so that the WAL could restart
+	PauseTime          Counter // seconds that a replica paused replication so that the WAL could restart
+	Restarts           Counter // Times the WAL restarted, that is, was reused from its beginning.
+	// ForcedRestarts counts the times that writers were blocked so that the WAL could restart, whether or not
+	// it then restarted.
+	ForcedRestarts    Counter
+	PostponedRestarts Counter // Times a replica could not restart its WAL, usually because of readers.
+	LongestHold       Gauge   // Longest time, in seconds, that writers were blocked so that the WAL could restart.
+	// RestartPostponedFor is the number of seconds for which a replica has been unable to restart its WAL,
+	// usually because of readers. It is 0 if no restart is overdue.
+	RestartPostponedFor Gauge
 }
 
 // databaseMetrics maps each exported field of [Database] to its metric family. The type of the field,

@@ -15,10 +15,14 @@ import (
 type Metrics struct {
 	RoleChanges     *prometheus.CounterVec // Role changes of this node; the label "role" is the new role.
 	ArchiveRequests *Requests
-	// Commits dropped early from the node's transaction log because it reached its size limit.
+	// EarlyDrops counts the commits dropped early from the node's transaction log because the log reached its
+	// size limit. Commits that are already archived do not count.
 	EarlyDrops prometheus.Counter
-	LogSync    prometheus.Observer // Duration of each fsync of the node's transaction log, in seconds.
-	// Times the guard (the node's watchdog process) made the databases read-only because the node could not.
+	// LogSync records the duration, in seconds, of each fsync that makes new commits in the node's transaction
+	// log durable.
+	LogSync prometheus.Observer
+	// GuardFences counts the times this node found that the guard (its watchdog process) had made the databases
+	// read-only.
 	GuardFences prometheus.Counter
 
 	ProxyRequests *prometheus.CounterVec // Requests to this node's proxies; the label "result" is the proxy.Outcome.
@@ -37,7 +41,8 @@ type Sources struct {
 	// Lease returns the number of seconds for which this node may still write: 0 if it is not primary, infinity
 	// if it is the sole voter. Required.
 	Lease func() float64
-	// Followers returns the position of each follower if this node is primary, and nil otherwise. Required.
+	// Followers returns the positions of the followers that have responded recently. It returns nil unless this
+	// node is primary. Required.
 	Followers func() []Follower
 	// LogBytes returns the size of the node's transaction log on disk. Required.
 	LogBytes func() int64
@@ -73,7 +78,7 @@ func New(sources Sources) *Metrics {
 		registry:   prometheus.NewRegistry(),
 		databases:  newDatabaseCollector(),
 	}
-	// Export each counter at zero, so that Prometheus's rate() sees its first increment.
+	// Export the role-change counters at zero, so that Prometheus's rate() sees their first increment.
 	for _, role := range countedRoles {
 		m.RoleChanges.WithLabelValues(string(role))
 	}

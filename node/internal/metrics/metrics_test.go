@@ -134,8 +134,8 @@ func TestDatabaseIsForgotten(t *testing.T) {
 	}
 }
 
-// The metrics follow Prometheus conventions for units, suffixes and help. No gauge may be named like a
-// counter without its _total suffix: OpenMetrics strips that suffix, so the two families would collide.
+// The metrics follow Prometheus conventions for units, suffixes and help text. Also, a gauge named X must not
+// coexist with a counter named X_total. OpenMetrics strips the _total suffix, so the two names would collide.
 func TestConventions(t *testing.T) {
 	m := New(sources())
 	m.Database("app")

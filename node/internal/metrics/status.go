@@ -13,8 +13,8 @@ import (
 
 var (
 	roles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleCandidate, api.RoleFenced, api.RoleWitness}
-	// countedRoles are the roles for which the role-change counter is exported from the start, at zero.
-	// Candidate is omitted because it is transient.
+	// countedRoles are the roles for which the role-change counter is exported from the start, at zero. The
+	// candidate role is omitted because a node holds it only briefly.
 	countedRoles = [...]api.Role{api.RolePrimary, api.RoleFollower, api.RoleFenced}
 	states       = [...]api.State{
 		api.StatePrimary, api.StateStreaming, api.StateCatchingUp, api.StateSeeding,

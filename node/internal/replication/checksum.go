@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodLookupChecksum is the RPC that asks a node at which position in its log a database had a given
-// checksum. Earlier versions do not implement it.
+// MethodLookupChecksum is the RPC that asks a node for the last position in its transaction log at which a
+// database had a given checksum. Earlier versions of lsnode do not implement it.
 const MethodLookupChecksum = "node.stood"
 
 type lookupChecksumRequest struct {
@@ -27,8 +27,8 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	// This node has no log of the database yet. Return an error, because "not found" would make the caller
-	// discard a file that may be identical to the primary's.
+	// This node has no transaction log of the database yet. Return an error, because "not found" could make the
+	// requesting node move aside a file that is identical to the primary's.
 	if r.Shared.TXLog.Last(request.Database).IsZero() {
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}

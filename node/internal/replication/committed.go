@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MethodCommitted is the RPC through which the primary streams a database's highest TXID that is durable on a
-// quorum, each time that TXID advances. Heartbeats carry the same information with more delay. Earlier
-// versions have only the heartbeats.
+// MethodCommitted is the RPC through which a follower learns how far a database's commits are durable on a
+// quorum. The primary streams the highest such TXID as it advances. Heartbeats carry the same TXID with more
+// delay. Earlier versions of lsnode lack this RPC and rely on the heartbeats.
 const MethodCommitted = "node.final"
 
 type committedRequest struct {
@@ -25,13 +25,15 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is how often streamCommitted makes new commits durable on a quorum. Each round costs
-	// the other voters an fsync.
+	// committedInterval is how often the primary makes new commits durable on a quorum while it streams their
+	// TXIDs. Each time, the other voters must fsync.
 	committedInterval = 40 * time.Millisecond
-	// committedIntervalSole replaces committedInterval if this node is the only voter. It is longer because
-	// each sync may also fsync the application's database files.
+	// committedIntervalSole is how often a primary that is the only voter makes new commits durable while it
+	// streams their TXIDs. It is longer than committedInterval because each time the primary also fsyncs the
+	// application's database files.
 	committedIntervalSole = 100 * time.Millisecond
-	// committedCallTimeout limits the duration of one [MethodCommitted] stream.
+	// committedCallTimeout limits how long the primary streams TXIDs in response to one [MethodCommitted]
+	// request.
 	committedCallTimeout = 30 * time.Second
 )
 
@@ -55,8 +57,8 @@ func (c *Syncer) HandleCommitted(_ context.Context, _ string, body []byte) (any,
 	}), nil
 }
 
-// streamCommitted repeatedly makes the end of d's log durable on a quorum and calls emit with its TXID. It
-// runs until ctx is done, emit returns false, or a sync fails.
+// streamCommitted repeatedly makes the latest logged transaction of d durable on a quorum and calls emit with
+// its TXID. It runs until ctx is done, emit returns false, or a transaction cannot be made durable.
 func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *database.Database,
 	emit func(walstream.TXID) bool) error {
 	emitted := walstream.Position{}
@@ -83,17 +85,19 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 			return nil
 		}
 		emitted = pos
-		if !backoff.SleepAligned(ctx, every) { // All databases wake at the same ticks, so that they share fsyncs.
+		// Sleep until a tick that is common to all databases, so that they can share fsyncs.
+		if !backoff.SleepAligned(ctx, every) {
 			return nil
 		}
 	}
 }
 
-// WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum,
-// until ctx is done. A follower gets that TXID from the primary.
+// WatchCommitted tracks the database's highest TXID that is durable on a quorum, and records it in the
+// database's Progress, until ctx is done. A follower gets that TXID from the primary.
 //
-// On the primary, WatchCommitted itself makes new commits durable on a quorum. If there are live followers,
-// it does so only while hasReaders reports that the change log has readers.
+// On the primary, WatchCommitted itself makes new commits durable on a quorum. If there are live followers, it
+// does so only while the hasReaders callback reports that a client is reading the database's log of row
+// changes.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -107,8 +111,8 @@ func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders fun
 	}
 }
 
-// errNothingToWatch makes WatchCommitted retry later. It means that there is no primary, that the database is
-// unknown, or that this node is the primary and its change log has no readers.
+// errNothingToWatch makes WatchCommitted retry later. It has three causes: there is no primary, the database is
+// unknown, or this node is a primary with live followers and no client reads its log of row changes.
 var errNothingToWatch = errors.New("there is no primary, or no database yet")
 
 func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders func() bool) error {

@@ -22,7 +22,8 @@ const (
 	// drillDelay is how long the primary waits before it kills itself, so that its response can reach the
 	// caller.
 	drillDelay = 50 * time.Millisecond
-	// drillReadyTimeout is how long a drill waits for the other voters to be able to take over.
+	// drillReadyTimeout is how long the primary waits for the other voters to be able to take over, before it
+	// kills itself to test failover. If they are not ready in time, it rejects the test.
 	drillReadyTimeout = 2 * time.Second
 )
 
@@ -77,8 +78,9 @@ func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (an
 	return struct{}{}, nil
 }
 
-// awaitCanFailOver polls checkCanFailOver for up to drillReadyTimeout. One check is not enough: under a
-// steady stream of syncs, each follower is slightly behind most of the time.
+// awaitCanFailOver waits up to drillReadyTimeout until the other voters could elect a primary without this
+// node. One check is not enough: under a steady stream of sync requests, each follower is slightly behind most
+// of the time.
 func (d *Driller) awaitCanFailOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drillReadyTimeout)
 	defer cancel()

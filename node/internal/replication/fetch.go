@@ -17,12 +17,13 @@ import (
 // FetchMissing obtains a database of which this primary has no usable replica. It returns
 // [database.ErrNoSource] if no responding node has the database.
 //
-// If the database is registered, FetchMissing fetches it from another node. That is needed if this node's
-// replica was lost, or if an earlier primary created the database and failed before this node had a replica.
+// If the cluster state lists the database, FetchMissing fetches it from another node. That is needed if this
+// node's replica was lost, or if an earlier primary created the database and failed before this node had a
+// replica.
 //
-// Otherwise another node may have a file that is not replicated yet. FetchMissing then hands the primary role
-// to that node, because only a primary can start replicating a file. If several nodes have one, it returns an
-// error that asks the operator to choose.
+// Otherwise another node may have a file that is not replicated yet. FetchMissing then tries to hand the
+// primary role to that node, because only a primary can start replicating a file. If several nodes have such a
+// file, it returns an error that asks the operator to choose.
 func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
 		return database.ErrNoSource
@@ -33,8 +34,9 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// A node with a log of this database counts too: it started replicating the file as primary, but crashed or
-		// lost its lease before it registered the database.
+		// Assume that a node with a transaction log of this database also has the file. That node started
+		// replicating the file as primary, but crashed or lost its lease before it added the database to the
+		// cluster state.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -54,13 +56,14 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder tries to make the holder, the node that has the file of a new database, the primary. Only
-// a primary can start replicating a file. It always returns an error, because this node cannot proceed with
-// the database.
+// HandOverToHolder tries to hand the primary role to the node that has the file of a new database. The holder
+// argument is that node's ID. Only a primary can start replicating a file. HandOverToHolder always returns an
+// error, because this node cannot proceed with the database.
 //
-// It does not switch over while this node is about to start replicating a file of its own. If this node is
-// the only voter and already serves databases, it switches over only if chosen is true, meaning that the
-// operator selected the holder.
+// It keeps the primary role in two cases:
+//   - This node is about to start replicating a file of its own.
+//   - This node is the only voter and already serves databases. The chosen argument overrides this case; it
+//     means that the operator selected the other node.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -76,8 +79,8 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		failed)
 }
 
-// NoneHasReplica reports whether this node and all responding nodes lack a replica of the database. A node
-// that has only the log does not count, because a log is not enough to rebuild the file.
+// NoneHasReplica reports whether this node has a transaction log of the database, but neither it nor any
+// responding node has a usable replica. A log alone is not enough to rebuild the file.
 func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
@@ -102,9 +105,9 @@ func (o *Peers) AllAlive() bool {
 	return true
 }
 
-// pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or
-// "". The primary must finish that before it hands over its role. Otherwise the next primary would find that
-// this node has the file, and hand the role straight back.
+// pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or ""
+// if there is none. The primary must add the database before it hands over its role. Only a primary can start
+// replicating a file, so the next primary would have to hand the role back to this node.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -120,7 +123,8 @@ func (o *Peers) pendingAdoption(ctx context.Context) string {
 	return ""
 }
 
-// fetchRegistered fetches a registered database from the other nodes, trying the most advanced one first.
+// fetchRegistered fetches a database that the cluster state lists from another node. It tries the node with the
+// newest transaction first.
 func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
 	all map[string]quorum.Inventory) error {
 	var ids []string
@@ -144,10 +148,11 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to node, or to the best candidate if node is "". It returns an error if
-// the switchover fails, or nil once ctx is done. Callers pass a context that ends with this node's term as
-// primary. HandOverTo cannot wait for the switchover to complete, because the switchover waits for the
-// caller to return.
+// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". The caller passes a
+// context that ends when this node stops being primary. HandOverTo therefore treats the end of ctx as success
+// and returns nil. It returns an error if the switchover fails first.
+//
+// Waiting for the switchover to complete would deadlock, because the switchover waits for the caller to return.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

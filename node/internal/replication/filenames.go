@@ -15,9 +15,9 @@ const MethodOverview = "node.overview"
 // fileNamesTimeout limits the request for the primary's file names.
 const fileNamesTimeout = time.Second
 
-// fetchFileNames asks the primary for its file names and gives new local replicas the same names. This is
-// needed only for databases that an earlier version registered, because the cluster state has no file name
-// for those.
+// fetchFileNames asks the primary for the file names of its databases, so that new local replicas get the same
+// names. It asks only about databases that have neither a local path nor a known file name. Earlier versions of
+// lsnode stored no file name in the cluster state when they added a database.
 func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Lookup(name)

@@ -27,7 +27,7 @@ type Follower struct {
 	current atomic.Pointer[FollowerSession] // set while this node follows a primary
 }
 
-// NewFollower returns a Follower that receives the live stream through link.
+// NewFollower returns a Follower that receives the primary's live stream of transactions through link.
 func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 	return &Follower{Roles: r, findSeed: findSeed, link: link}
 }
@@ -35,13 +35,13 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// maxConcurrentPulls limits how many databases fetch missing transactions at a time. It is high enough to
-// hide a long round trip, and low enough that the connection handshakes do not keep the primary from
-// renewing its lease.
+// maxConcurrentPulls limits how many databases fetch missing transactions at a time. It is high enough to hide
+// network latency. It is low enough that the connection handshakes do not keep the primary from renewing its
+// lease.
 const maxConcurrentPulls = 16
 
-// FollowerSession is the state of following one primary in one epoch: the subscription to the live stream
-// and one worker per database.
+// FollowerSession is the state of following one primary in one epoch: the subscription to the primary's live
+// stream of transactions, and one worker per database that applies them.
 type FollowerSession struct {
 	follower *Follower
 	upstream *database.Upstream
@@ -51,8 +51,9 @@ type FollowerSession struct {
 	workers map[string]*database.Follower // by database; guarded by mu
 }
 
-// Follow follows the primary of term t until ctx is done. If there is no other primary, it keeps the
-// databases fenced instead. examine is called to check a replica that another process has written to.
+// Follow replicates from the primary that t names, until ctx is done. If t names no primary, or names this
+// node, Follow only keeps the databases read-only. The examine callback checks a replica that another process
+// has written to.
 func (r *Follower) Follow(ctx context.Context, t cluster.FollowerTerm,
 	examine func(context.Context, *database.Database)) error {
 	if t.Primary == "" || t.Primary == r.Cluster.Self() {
@@ -96,10 +97,12 @@ func (r *Follower) seedSources(primary string) []string {
 	return append(ids, primary)
 }
 
-// MethodReseed is the RPC that asks a follower to fetch its replicas again.
+// MethodReseed is the RPC that asks a follower to compare its replicas with the primary's files and fetch the
+// pages that differ.
 const MethodReseed = "node.reseed"
 
-// HandleReseed serves [MethodReseed]. It blocks until all replicas have been repaired.
+// HandleReseed serves [MethodReseed]. It blocks until all of this follower's replicas are repaired and have
+// caught up, or until ctx is done.
 func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.current.Load()
 	if l == nil {
@@ -117,9 +120,9 @@ func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, e
 	return nil, nil
 }
 
-// RepairPages asks a database's worker to repair the damaged pages in a report. It returns a channel that
-// is closed when the repair is finished, or nil if the database has no worker. The bool result is false if
-// this node is not following a primary.
+// RepairPages asks the goroutine that replicates d to repair the pages that the report lists as damaged. The
+// returned channel is closed when the repair is finished. It is nil if no goroutine replicates d. The bool
+// result is false if this node is not following a primary.
 func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
 	l := r.current.Load()
 	if l == nil {

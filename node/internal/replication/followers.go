@@ -20,9 +20,11 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// The TXIDs that PublishSynced last passed to the databases as being durable on a quorum.
+	// published holds each database's highest TXID that is durable on a quorum, as PublishSynced last recorded
+	// it in the databases.
 	published atomic.Pointer[quorum.Majority]
-	// When PublishSynced last did its work, for rate limiting. It is nil at the start of a term.
+	// publishedAt is when PublishSynced last checked for commits that have become durable on a quorum. It
+	// limits the rate of those checks, and is nil when this node has just become primary.
 	publishedAt atomic.Pointer[time.Time]
 }
 
@@ -30,12 +32,14 @@ type followerTracker struct {
 type followerState struct {
 	at       time.Time
 	caughtUp bool // The follower has reached all positions that the previous heartbeat announced.
-	// Set if the follower's positions differed from the primary's. The next heartbeat then lists all
-	// positions, not only their hash.
+	// behind is set if the follower's log positions differed from the primary's. The next heartbeat then lists
+	// all positions, not only their hash.
 	behind    bool
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
-	synced    map[string]walstream.TXID // TXIDs by database that the follower has been told are durable on a quorum.
+	// synced maps each database to its highest TXID that was durable on a quorum when the primary sent the last
+	// answered heartbeat.
+	synced map[string]walstream.TXID
 }
 
 func newFollowerTracker() *followerTracker {
@@ -50,8 +54,9 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced takes each database's TXID that is durable on a quorum, and returns those that the follower
-// has not received yet.
+// changedSynced returns the entries of the synced map that the next heartbeat to a follower must carry. The map
+// holds each database's highest TXID that is durable on a quorum. An entry is omitted if it is unchanged since
+// the last heartbeat that the follower answered.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,8 +73,8 @@ func (t *followerTracker) changedSynced(id string, synced map[string]walstream.T
 	return fresh
 }
 
-// wantsPositions reports whether the next heartbeat to a follower must list all positions, because the
-// follower has not responded yet or its positions differed.
+// wantsPositions reports whether the next heartbeat to a follower must list all log positions, not only their
+// hash. That is so if the follower has not responded yet, or if its positions differed from the primary's.
 func (t *followerTracker) wantsPositions(id string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,9 +82,9 @@ func (t *followerTracker) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// recordResponse records a follower's response to a heartbeat. The sent and synced arguments describe the
-// time of sending: the primary's positions, and the TXIDs that were durable on a quorum. It returns the
-// follower's durable position of each database.
+// recordResponse records a follower's response to a heartbeat, and returns the follower's durable position in
+// each database. Two arguments describe the moment at which the heartbeat was sent. The sent map holds the
+// primary's positions, and the synced map holds the TXIDs that were durable on a quorum.
 func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()
@@ -115,7 +120,7 @@ func (t *followerTracker) durablePositions() map[string]map[string]walstream.Pos
 	return all
 }
 
-// reset discards the state of earlier terms.
+// reset discards the state that was recorded when this node was last primary.
 func (t *followerTracker) reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

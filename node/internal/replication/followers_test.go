@@ -94,7 +94,8 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// A heartbeat reports a database's quorum-durable TXID only if the follower has not received that TXID yet.
+// A heartbeat carries a database's highest TXID that is durable on a quorum only if that TXID has changed since
+// the follower's last response.
 func TestChangedSynced(t *testing.T) {
 	tracker := newFollowerTracker()
 	all := map[string]walstream.TXID{"a": 1, "b": 2}
@@ -119,8 +120,8 @@ func TestDurablePositions(t *testing.T) {
 	}
 }
 
-// Voters get a heartbeat in every round. Each read replica gets one at least every maxReplicaRounds rounds,
-// however many replicas there are.
+// The primary sends heartbeats in periodic rounds, and every round includes all voting followers. Each
+// nonvoting read replica is included at least every maxReplicaRounds rounds, however many replicas there are.
 func TestHeartbeatTargets(t *testing.T) {
 	for replicas, rounds := range map[int]int{0: 1, 1: 1, 8: 1, 9: 2, 16: 2, 17: 3, 50: 3, 500: 3} {
 		nodes := map[string]state.Node{"self": {}, "voter": {}, "other": {}}

@@ -9,24 +9,27 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// headCache caches the end of the primary's log for all databases, fetched in one request. When a term
-// begins, most databases have nothing to pull, and each would otherwise need a connection of its own to
-// find that out.
+// headCache caches the last position in the primary's transaction log of every database, fetched in one
+// request. When a node starts following a primary, most databases have no transactions to fetch. Without the
+// cache, each database would need a connection of its own to find that out.
 type headCache struct {
 	client *pull.Client
 
-	mu      sync.Mutex
-	fetched bool // Set after the first request, even if it failed. Guarded by mu.
-	// End of the primary's log, by database. It is nil if the request failed. Guarded by mu.
+	mu sync.Mutex
+	// fetched is set once the primary's log positions have been requested, even if the request failed. It is
+	// guarded by mu.
+	fetched bool
+	// last maps each database to the last position in the primary's transaction log. It is nil if the latest
+	// request for these positions failed. It is guarded by mu.
 	last map[string]walstream.Position
 }
 
-// headsTimeout limits the request for the primary's log positions. Without a response, each database's
-// worker pulls from any node it can reach.
+// headsTimeout limits the request for the primary's last log positions. Without a response, the follower checks
+// each database for missing transactions separately.
 const headsTimeout = time.Second
 
-// get returns the primary's last log position of a database from the cache, and whether it is known. It
-// fills the cache on first use.
+// get returns the last position of a database in the primary's transaction log, and whether that position is
+// known. It fills the cache on first use.
 func (h *headCache) get(ctx context.Context, name string) (walstream.Position, bool) {
 	h.mu.Lock() // held during the request, so that concurrent callers share its result
 	defer h.mu.Unlock()
@@ -37,7 +40,8 @@ func (h *headCache) get(ctx context.Context, name string) (walstream.Position, b
 	return last, ok
 }
 
-// refresh fetches the primary's log ends again.
+// refresh replaces the cached log positions with the primary's current ones. If the request fails, the cache is
+// left empty.
 func (h *headCache) refresh(ctx context.Context) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

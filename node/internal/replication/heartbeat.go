@@ -13,9 +13,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Heartbeats implements both sides of the heartbeat exchange. Several times a second the primary sends its
-// log positions to the followers, which respond with theirs. This detects a lost last message, measures lag
-// while nothing is written, and shows the primary which followers keep up. It is safe for concurrent use.
+// Heartbeats implements both sides of the heartbeat exchange. Several times a second the primary sends its log
+// positions to the followers, which respond with theirs. A follower can thus detect that it missed the latest
+// transaction, and measure its lag while nothing is written. The primary learns which followers keep up.
+// Heartbeats is safe for concurrent use.
 type Heartbeats struct {
 	*role.Roles
 	Ends func() *quorum.Ends // returns this node's durable log positions
@@ -43,15 +44,16 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// Read replicas receive heartbeats in rotation, about replicasPerRound at a time, because each response
-// costs an fsync and no quorum depends on it. However many replicas there are, each gets a heartbeat at
-// least every maxReplicaRounds rounds, which it needs to measure its lag.
+// The primary sends one round of heartbeats per heartbeatInterval. Nonvoting read replicas take turns, because
+// each response costs an fsync and no quorum depends on it. A round normally includes at most replicasPerRound
+// of them. It includes more if necessary, so that each gets a heartbeat at least every maxReplicaRounds rounds
+// and can measure its lag.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3
 )
 
-// Send sends heartbeats to the other nodes until ctx is done.
+// Send sends the primary's heartbeats to the other nodes, except witnesses, until ctx is done.
 func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	h.followers.reset()
 	var calls sync.WaitGroup
@@ -84,8 +86,9 @@ func (h *Heartbeats) Send(ctx context.Context, r *role.Session) {
 	}
 }
 
-// heartbeatTargets returns the nodes that get a heartbeat in the given round. Those are all other members
-// except witnesses and read replicas, plus a rotating share of the read replicas.
+// heartbeatTargets returns the nodes to which the primary sends a heartbeat in the given round. Nonvoting read
+// replicas take turns, so a round may include only some of them. Witnesses get no heartbeats. All other
+// followers are included in every round.
 func heartbeatTargets(nodes map[string]state.Node, self string, round int) []string {
 	var targets, replicas []string
 	for id, node := range nodes {
@@ -126,16 +129,17 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	h.PublishSynced(r)
 }
 
-// publishInterval limits how often PublishSynced does its work, because there may be thousands of
-// databases.
+// publishInterval is the minimum time between updates of the databases' highest TXIDs that are durable on a
+// quorum. An update is costly, because there may be thousands of databases.
 const publishInterval = 20 * time.Millisecond
 
-// PublishSynced tells each database's Progress the highest TXID that is durable on a quorum. It is
-// rate-limited: it does nothing if it last did so less than publishInterval ago.
+// PublishSynced records in each database's Progress the highest TXID that is durable on a quorum. It is
+// rate-limited: it does this at most about once per publishInterval, and other calls do nothing.
 func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {
-		return // Send calls PublishSynced again with the next heartbeat
+		// Skipping this update is safe, because the heartbeat loop calls this method periodically.
+		return
 	}
 	h.followers.publishedAt.Store(&now)
 	m := r.Barrier.Majority()

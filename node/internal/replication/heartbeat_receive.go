@@ -8,8 +8,9 @@ import (
 )
 
 // Receive handles a heartbeat on a follower; it is used as [quorum.Responder.OnHeartbeat]. It returns a
-// function that the caller invokes with this node's log positions, to update each database's lag and trigger
-// missing pulls. It returns nil if the sender is not the primary that this node follows.
+// function that the caller invokes with this node's log positions. That function updates each database's lag
+// and makes the follower fetch transactions that it has missed. Receive returns nil unless this node follows
+// the sender in the heartbeat's epoch.
 func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	session := h.follower.FollowerSession()

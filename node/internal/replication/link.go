@@ -20,9 +20,11 @@ type Link struct {
 	cluster *cluster.Cluster
 	logger  *slog.Logger
 
-	sealer   *stream.Sealer                  // set only with an external NATS server
-	troubles atomic.Pointer[stream.Troubles] // problems with the external NATS server, while publishing or subscribed
-	// the embedded NATS server; set while this node is primary and uses no external one
+	sealer *stream.Sealer // set only with an external NATS server
+	// troubles holds the current problems with the external NATS server. It is nil while this node neither
+	// publishes to that server nor follows a primary.
+	troubles atomic.Pointer[stream.Troubles]
+	// broker is the embedded NATS server. It is set while this node is primary and uses no external server.
 	broker atomic.Pointer[stream.Broker]
 }
 
@@ -61,8 +63,9 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	}, nil
 }
 
-// TrackErrors starts a new record of problems with the external NATS server. Calling end discards the
-// record, because the node's next role uses the server differently.
+// TrackErrors starts tracking problems with the external NATS server, so that [Link.Status] can report them.
+// The caller calls the returned function when the node stops publishing or subscribing. That function discards
+// the problems, because a publisher's problems need not apply to a subscriber, and vice versa.
 func (l *Link) TrackErrors() (troubles *stream.Troubles, end func()) {
 	troubles = stream.NewTroubles(l.config.NATS, l.logger)
 	l.troubles.Store(troubles)
@@ -81,7 +84,8 @@ func (l *Link) Status() *api.NATS {
 	return status
 }
 
-// Silent reports whether the external NATS server currently fails to deliver live messages.
+// Silent reports whether a problem with the external NATS server currently blocks the live stream of
+// transactions for at least one database.
 func (l *Link) Silent() bool { return l.troubles.Load().Silent() }
 
 // Serve connects another node to the embedded NATS server and blocks until the connection closes.
@@ -96,8 +100,9 @@ func (l *Link) Serve(conn net.Conn, from string) {
 	}
 }
 
-// Subscriber returns a subscriber to the primary's live stream. dial connects to the primary and is not
-// used with an external NATS server. troubles comes from [Link.TrackErrors].
+// Subscriber returns a subscriber to the primary's live stream of transactions. The dial function connects to
+// the primary, and is not used with an external NATS server. The troubles argument comes from
+// [Link.TrackErrors].
 func (l *Link) Subscriber(c stream.SubscriberConfig, dial func(context.Context) (net.Conn, error),
 	troubles *stream.Troubles) (*stream.Subscriber, error) {
 	c.Cluster, c.Logger = l.cluster.State().ClusterID, l.logger

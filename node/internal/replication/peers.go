@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Peers queries the other nodes of the cluster for the databases they have, and fetches from them or hands
-// over to them.
+// Peers asks the other nodes of the cluster which databases they have. It can fetch a database from one of
+// them, or hand the primary role to one.
 type Peers struct{ *role.Roles }
 
 // ahead reports whether s is later than other, comparing epochs first and then TXIDs.
@@ -37,11 +37,11 @@ func lastTxns(log *txlog.Log) map[string]quorum.LastTxn {
 	return all
 }
 
-// surveyTimeout limits how long to wait for the other nodes' inventories.
+// surveyTimeout limits how long to wait for the other nodes to report which databases they have.
 const surveyTimeout = 5 * time.Second
 
-// inventories requests the inventory of every other live node. It returns the responses by node ID and
-// omits nodes that did not respond.
+// inventories asks every other live node which database files and transaction logs it has. It returns the
+// responses by node ID and omits nodes that did not respond.
 func (o *Peers) inventories(ctx context.Context) map[string]quorum.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()

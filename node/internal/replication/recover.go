@@ -19,7 +19,7 @@ import (
 // ErrMajority is wrapped by [Recover] if a quorum of the voters is reachable, so no recovery is needed.
 var ErrMajority = errors.New("a majority of the voters is reachable, so no recovery is needed")
 
-// SurveyedNode describes one member as found by a recovery.
+// SurveyedNode describes one cluster member, as [Recover] found it when it queried the members.
 type SurveyedNode struct {
 	ID, Name, Address string
 	Voter             bool
@@ -49,7 +49,7 @@ func (s Survey) Ahead() []string {
 	return names
 }
 
-// hasQuorum reports whether the responding voters could elect a primary.
+// hasQuorum reports whether a majority of the voters responded to the survey, counting this node as responding.
 func (s Survey) hasQuorum() bool {
 	voters, responding := 0, 0
 	for _, n := range s.Nodes {
@@ -63,14 +63,15 @@ func (s Survey) hasQuorum() bool {
 	return voters > 0 && responding > voters/2
 }
 
-// Recover makes the node in dataDir, which must not be running, the only member of a cluster that has
-// permanently lost its quorum. Commits that only other nodes have are lost from the cluster. Recover
-// therefore first calls the confirm callback with a survey of the members, and proceeds only if it returns
-// nil.
+// Recover makes the node in dataDir the only member of a cluster that has permanently lost its quorum. The node
+// must not be running. Commits that only other nodes have are lost from the cluster. Recover therefore first
+// passes a survey of the members to the confirm callback, and proceeds only if the callback returns nil.
 //
-// When Recover returns nil, the change is durable and the node can be started. Members that come back
-// rejoin automatically and quarantine their extra commits. An error that wraps [ErrMajority] means that the
-// node only needs to be started.
+// When Recover returns nil, the change is durable and the node can be started. Members that come back rejoin
+// automatically and quarantine their extra commits.
+//
+// If a majority of the voters is reachable, counting this node, Recover returns an error that wraps
+// [ErrMajority]. Starting the node normally is then enough to restore the quorum.
 func Recover(ctx context.Context, dataDir string, logger *slog.Logger, confirm func(Survey) error) (err error) {
 	r, err := cluster.OpenRecovery(ctx, dataDir, logger)
 	if err != nil {

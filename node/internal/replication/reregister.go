@@ -12,10 +12,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// CheckCanReregister returns nil if this node, the primary in epoch, may register a previously unregistered
-// database again from its own data. No other node may have newer commits, or a writable file that
-// applications may have changed. Every node that stores databases must respond, unless this node's log of
-// the database ends in the current epoch and is therefore known to be complete.
+// CheckCanReregister checks whether replication of a database that was removed from the cluster can resume from
+// this node's file. This node must be the primary in the given epoch. The check fails in these cases:
+//   - Another node has a usable replica with newer commits.
+//   - Another node has a writable file of the database, which applications may have changed.
+//   - A node that stores databases does not respond. This is tolerated if this node's transaction log of the
+//     database ends in the given epoch, because the log is then known to be complete.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -47,8 +49,9 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
-// noneHasFile reports whether all other nodes that store databases are among the responses, and none has a
-// replica or a writable file of the database.
+// noneHasFile reports whether the other nodes are known to have no file of the database, either as a usable
+// replica or as a writable file. The map argument all holds their responses by node ID. If a node that stores
+// databases has not responded, the result is false.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {

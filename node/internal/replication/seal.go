@@ -19,8 +19,8 @@ func (l *Link) OpenSealer() (err error) {
 	return err
 }
 
-// SetTokens switches the live stream's encryption to keys derived from tokens. It does nothing unless
-// [Link.OpenSealer] was called.
+// SetTokens switches the encryption of messages on an external NATS server to keys derived from the given
+// cluster tokens. It does nothing unless [Link.OpenSealer] was called.
 func (l *Link) SetTokens(tokens []secure.Token) {
 	if l.sealer == nil {
 		return

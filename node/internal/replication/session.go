@@ -13,12 +13,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// raftReplayGrace is how long a new follower session waits before it resumes replicating a database that this
-// node had unregistered but that the cluster state lists again. After a start, that state may be outdated
-// while Raft replays its log. Resuming too early would take over a file that applications now use directly.
+// raftReplayGrace delays resuming replication of a database that this node had stopped replicating. The delay
+// begins when the node starts following a primary. After a restart, the cluster state may list a removed
+// database until Raft has replayed its log. Resuming during that time would take over a file that applications
+// now use directly.
 const raftReplayGrace = 300 * time.Millisecond
 
-// run receives the live stream and maintains one worker per replicated database until ctx is done.
+// run receives the primary's live stream of transactions and maintains one worker goroutine per replicated
+// database, until ctx is done.
 func (l *FollowerSession) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	defer workers.Wait()
@@ -38,7 +40,9 @@ func (l *FollowerSession) run(ctx context.Context) error {
 		l.follower.fetchFileNames(ctx, l.upstream.Primary, names)
 		for _, name := range names {
 			f, err := l.addWorker(name)
-			if err != nil { // Retry later instead of returning, which would block until the other workers have stopped.
+			// Retry later instead of returning the error. A return would hang in the deferred workers.Wait,
+			// because the other databases' goroutines run until ctx is done.
+			if err != nil {
 				l.follower.Shared.Logger.Error("cannot replicate a database yet", "database", name, "error", err)
 				retry = time.After(backoff.MaxDelay)
 				continue
@@ -96,8 +100,9 @@ func (l *FollowerSession) Each(do func(*database.Follower)) {
 	}
 }
 
-// receive stays subscribed to the live stream, reconnecting with backoff. While there is no subscription,
-// heartbeats make the workers pull.
+// receive stays subscribed to the primary's live stream of transactions until ctx is done, and reconnects with
+// backoff. Replication continues without a subscription: the primary's heartbeats show which databases are
+// behind, and this node then fetches their missing transactions.
 func (l *FollowerSession) receive(ctx context.Context) {
 	troubles, end := l.follower.link.TrackErrors()
 	defer end()
@@ -132,7 +137,8 @@ func (l *FollowerSession) subscribe(ctx context.Context, troubles *stream.Troubl
 	return s.Run(ctx)
 }
 
-// deliver hands a message to its database's worker.
+// deliver passes a message from the primary's live stream to the worker that replicates the message's database.
+// It drops the message if there is no such worker.
 func (l *FollowerSession) deliver(m *stream.Message) {
 	l.mu.Lock()
 	f := l.workers[m.Header.Database]
@@ -145,7 +151,8 @@ func (l *FollowerSession) deliver(m *stream.Message) {
 	}
 }
 
-// onSubscribed makes the workers pull any transactions published before the subscription started.
+// onSubscribed makes this follower fetch the transactions that the primary published before the subscription to
+// its live stream started.
 func (l *FollowerSession) onSubscribed(ctx context.Context) {
 	l.heads.refresh(ctx)
 	l.Each(func(f *database.Follower) {

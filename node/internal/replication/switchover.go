@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// SyncWith blocks until the current end of this node's log is durable both here and on the given node.
+// SyncWith blocks until the transactions now in this node's log, for all replicated databases, are durable both
+// here and on the given node.
 func (o *Peers) SyncWith(ctx context.Context, other string) error {
 	ends := map[string]walstream.Position{}
 	for _, name := range o.Cluster.State().Databases {

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Syncer makes commits durable on a quorum of the voters, so that no failover can lose them, and tracks how
-// far that has happened. It is safe for concurrent use.
+// Syncer makes commits durable on a quorum of the voters, so that no failover can lose them. It also tracks
+// each database's latest commit that is durable in this way. It is safe for concurrent use.
 type Syncer struct {
 	*role.Roles
 	heartbeats *Heartbeats
@@ -90,15 +90,15 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 	return api.Synced{Bookmark: pos.Bookmark(), TXID: pos.TXID.String(), Nodes: c.NodeNames(nodes)}, nil
 }
 
-// notSynced returns the error for an incomplete sync. nodes are the IDs of the voters that have pos on
-// disk.
+// notSynced returns the error for a failed attempt to make pos durable on a quorum. The nodes argument lists
+// the IDs of the voters that have pos on disk.
 func (c *Syncer) notSynced(r *role.Session, name string, pos walstream.Position, nodes []string, err error) error {
 	return &api.NotSynced{Database: name, Position: pos, Nodes: c.NodeNames(nodes),
 		Reached: r.Barrier.Majority().TXIDs[name], Err: err}
 }
 
-// awaitQuorum makes pos durable on this node and on a quorum, and returns the voters that have it. It sends
-// the requests first, so that the other voters' fsyncs overlap with the local one.
+// awaitQuorum makes pos durable on this node and on a quorum, and returns the voters that have it. It asks the
+// other voters to fsync before it starts the local fsync, so that the fsyncs overlap.
 func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.Database,
 	pos walstream.Position) ([]string, error) {
 	defer r.Barrier.Want(r.Ctx, d.Name, pos)()
@@ -116,9 +116,11 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 	return nodes, nil
 }
 
-// syncLocal fsyncs this node's log and records pos as durable here. With at most two voting hosts, it also
-// fsyncs the database's files. A node that is the only voter trusts its file over its log at the next start,
-// so the file must have the commit too. With two voters, this node may soon be the only one.
+// syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
+//
+// With at most two voting hosts, this node is the only voter or may soon become it. syncLocal then also fsyncs
+// the database's files. After a restart, an only voter treats its database file as correct if the file and the
+// log disagree. A commit that is durable only in the log could therefore be lost.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -132,8 +134,9 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole fsyncs the files of all open databases and reports whether that succeeded. A node must do so
-// before it becomes the only voter.
+// MayBeSole prepares this node to become the only voter, and reports whether it is ready. It fsyncs the files
+// of all open databases. After a restart, an only voter treats a database file as correct even if its
+// transaction log has more commits, so the files must be on disk.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

@@ -1,7 +1,8 @@
-// Package ownership adds a chown command to "permission denied" errors that are caused by files which belong to
+// Package ownership adds a suggested chown command to "permission denied" errors that involve files owned by
 // root. A node that has run once as root leaves such files in its data directory and beside its databases.
 //
-// The package changes no file. It suggests nothing for files of other users: they may be the application's.
+// The package changes no file. It suggests nothing if the files belong to another user, who may be the
+// application's user.
 package ownership
 
 import (
@@ -31,8 +32,8 @@ type Advisor struct {
 // New returns the advisor of a node with the given data directory.
 func New(dataDir string) Advisor { return Advisor{dataDir: dataDir, uid: os.Geteuid()} }
 
-// Explain appends a suggested chown command to err if files that belong to root have caused it. Otherwise
-// it returns err unchanged.
+// Explain appends a suggested chown command to err if err is a permission error that involves files owned by
+// root. Otherwise it returns err unchanged.
 func (a Advisor) Explain(err error) error {
 	if advice := a.advice(err); advice != "" {
 		return fmt.Errorf("%w; %s", err, advice)
@@ -40,8 +41,9 @@ func (a Advisor) Explain(err error) error {
 	return err
 }
 
-// ExplainDatabase appends a suggested chown command to the error text in a database's status, if files that
-// belong to root have caused the error. It checks the database's files at path and its state directory.
+// ExplainDatabase appends a suggested chown command to the error text in a database's status, if that text
+// reports a permission error. It looks for files owned by root among the database's files at path and in
+// stateDir. If it finds none, it returns the text unchanged.
 func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
 	if !strings.Contains(text, syscall.EACCES.Error()) && !strings.Contains(text, string(sqlitedb.NoAccess)) {
 		return text
@@ -53,8 +55,8 @@ func (a Advisor) ExplainDatabase(text, path, stateDir string) string {
 	return text
 }
 
-// advice returns a suggested chown command if err is a permission error caused by root-owned files, and ""
-// otherwise.
+// advice returns a suggested chown command if err is a permission error that involves files owned by root, and
+// "" otherwise.
 func (a Advisor) advice(err error) string {
 	if r, ok := errors.AsType[*sqlitedb.Refusal](err); ok && r.Reason == sqlitedb.NoAccess {
 		return a.suggest(nil, r.Path)
@@ -71,9 +73,9 @@ func (a Advisor) advice(err error) string {
 	return ""
 }
 
-// suggest returns advice with the chown commands that give this process access to the given paths and,
-// unless database is "", to that database's files. It returns "" if root owns none of them or this process
-// runs as root.
+// suggest returns a message with the chown commands that give this process access to the given paths. If
+// database is not "", the commands also cover that database's files. suggest returns "" if it finds no file or
+// directory that root owns, or if this process runs as root.
 func (a Advisor) suggest(paths []string, database string) string {
 	if a.uid == a.root {
 		return ""

@@ -14,10 +14,11 @@ import (
 )
 
 const (
-	// interval is the time between scans while zombies exist.
+	// interval is the time between scans of /proc while unreaped zombie processes exist.
 	interval = 250 * time.Millisecond
-	// leaderGraceScans is the number of scans for which a zombie that leads a process group is spared. The
-	// processes that lsnode starts are group leaders, and lsnode waits for them itself.
+	// leaderGraceScans is how many scans of /proc leave a zombie unreaped if it leads a process group. A node
+	// starts its own child processes as group leaders and waits for them itself. Reaping such a child first
+	// would make that wait fail.
 	leaderGraceScans = 40
 )
 
@@ -48,9 +49,10 @@ func Orphans(ctx context.Context) {
 	}
 }
 
-// scan finds the zombie children of a process. It calls reap for a zombie on the second scan that sees it,
-// or after leaderGraceScans if the zombie leads a process group. It takes and returns the number of scans
-// that have seen each remaining zombie, by PID.
+// scan searches /proc for zombie children of the parent process. It calls reap for a zombie on the second scan
+// that sees it. A zombie that leads a process group is first skipped for leaderGraceScans scans. The result
+// maps the PID of each unreaped zombie to the number of scans that have seen it. The caller passes that map to
+// the next call.
 func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")

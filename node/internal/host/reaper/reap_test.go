@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A zombie is reaped on the second scan, and a process group leader only after leaderGraceScans.
+// A zombie process is reaped by the second scan of /proc that sees it. A zombie that leads a process group is
+// first skipped for leaderGraceScans scans.
 func TestLook(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		cmd := exec.Command("true")

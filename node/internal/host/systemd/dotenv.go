@@ -22,8 +22,9 @@ var (
 	reference   = regexp.MustCompile(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
 )
 
-// shellVariables are names that a shell always sets. If no earlier line sets one, a reference such as $PATH
-// is an error rather than literal text, because the author clearly expected it to expand.
+// shellVariables are variables that are normally set in a shell. A reference such as $PATH in a .env file is an
+// error unless an earlier line of that file sets the variable. Keeping the reference as literal text would be
+// wrong, because the author clearly expected it to expand.
 var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 
 // ParseDotenv parses a .env file and returns its variables as NAME=VALUE, without quoting.
@@ -33,8 +34,8 @@ var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 // $NAME stays as it is, because generated secrets often contain dollar signs. An unset ${NAME}, $PATH, $HOME,
 // $PWD or $USER is an error.
 //
-// An error names the line but never quotes it, because any part of a malformed line may be a secret. The
-// common dotenv libraries quote the line, which is why none is used here.
+// A syntax error gives the line number but never quotes the line, because any part of a malformed line may be a
+// secret. The common dotenv libraries quote the line, which is why none is used here.
 func ParseDotenv(data []byte) (variables []string, err error) {
 	all, err := decodeText(data)
 	if err != nil {
@@ -84,7 +85,8 @@ func decodeText(data []byte) (string, error) {
 	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data)), nil
 }
 
-// dotenvValue parses the text after an equals sign. It returns the value and the text that follows it.
+// dotenvValue parses the text after the equals sign of an assignment in a .env file. It returns the value and
+// the remaining lines of the file.
 func dotenvValue(text string, earlier map[string]string) (value, rest string, err error) {
 	line, rest, _ := strings.Cut(text, "\n")
 	start := strings.TrimLeftFunc(line, isBlank)

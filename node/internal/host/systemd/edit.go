@@ -17,8 +17,8 @@ type Setting struct {
 	Remove bool // delete the key instead of setting it
 }
 
-// Edit applies settings to the text of a configuration file and returns the result. It preserves other
-// settings and comments.
+// Edit applies settings to the text of a configuration file and returns the result. It preserves the other
+// settings and their comments.
 func Edit(text string, settings []Setting) (string, error) {
 	if len(settings) == 0 {
 		return text, nil
@@ -84,7 +84,7 @@ func parseMapping(text string) (*yaml.Node, error) {
 	return root, nil
 }
 
-// HasSettings reports whether a configuration file contains more than comments and blank lines.
+// HasSettings reports whether a configuration file contains more than comments, blank lines and "---" markers.
 func HasSettings(text string) bool {
 	for line := range strings.Lines(strings.ReplaceAll(strings.TrimPrefix(text, "\uFEFF"), "\r", "\n")) {
 		if line = strings.TrimSpace(line); line != "" && line != "---" && line[0] != '#' {

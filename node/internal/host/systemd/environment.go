@@ -41,7 +41,8 @@ func ReadEnvironment(text string) (env Environment) {
 		}
 	}
 	for _, variable := range exported {
-		// A plain assignment wins, because that is the value the service has been using.
+		// If the file has both "NAME=VALUE" and "export NAME=VALUE", keep the first form. systemd ignores the
+		// export line, so the service has been using the other value.
 		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
 			env.Set(variable)
 		}
@@ -136,8 +137,9 @@ var secretName = regexp.MustCompile(`(?i)KEY|SECRET|TOKEN|PASS|CREDENTIAL|CONNEC
 // occur in ordinary text.
 const minSecret = 6
 
-// Redact hides the values of variables in text if their names suggest a secret or they are URLs with
-// credentials. The variables are given as NAME=VALUE.
+// Redact replaces secrets in text with "[redacted]". The secrets come from the variables, which are given as
+// NAME=VALUE. A value is secret if its variable's name suggests so, or if it is a URL with credentials. Values
+// shorter than minSecret are not replaced.
 func Redact(text string, variables []string) string {
 	var secrets []string
 	for _, variable := range variables {

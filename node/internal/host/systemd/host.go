@@ -141,8 +141,8 @@ type File struct {
 	Text  string
 	Mode  os.FileMode
 	Owner User // the zero value means root
-	// NoRestart means that changing the file does not require stopping the node, because it is only read on the
-	// first start.
+	// NoRestart makes [Apply] write the file without stopping the node. It is for a file that a running node
+	// does not need, such as the token for joining the cluster.
 	NoRestart bool
 }
 

@@ -61,8 +61,8 @@ func TestSandbox(t *testing.T) {
 	}
 }
 
-// EnsureDir creates a directory for the user. It rejects a directory that the user cannot write to, and
-// names its owner.
+// EnsureDir creates a missing directory that the user can write to. CheckDir rejects a directory that the user
+// cannot write to, and names its owner.
 func TestFolder(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("it takes root")

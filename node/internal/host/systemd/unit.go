@@ -53,7 +53,9 @@ func Sandbox(needs Needs) string {
 	if writes != "" {
 		text += "ReadWritePaths=" + writes + "\n"
 	}
-	if needs.Program { // JIT compilers need writable executable memory
+	// The application runs inside the node's sandbox. It may use a JIT compiler, which needs memory that is
+	// both writable and executable.
+	if needs.Program {
 		text += "MemoryDenyWriteExecute=no\n"
 	}
 	for _, dir := range needs.Extra {
@@ -62,10 +64,12 @@ func Sandbox(needs Needs) string {
 	return text
 }
 
-// extraKey starts a line that records one of Needs.Extra. systemd ignores keys that start with "X-".
+// extraKey starts a line of the systemd drop-in that records a writable directory named by the operator.
+// systemd ignores keys that start with "X-".
 const extraKey = "X-Writable="
 
-// ExtraOf returns the Needs.Extra of a drop-in that [Sandbox] created.
+// ExtraOf returns the additional writable directories that the operator named. It reads them from the text of a
+// systemd drop-in that [Sandbox] created.
 func ExtraOf(dropIn string) (dirs []string) {
 	for line := range strings.Lines(dropIn) {
 		if quoted, ok := strings.CutPrefix(strings.TrimSpace(line), extraKey); ok {
