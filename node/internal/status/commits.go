@@ -24,7 +24,7 @@ type DirtySet struct {
 // NewDirtySet returns an empty set.
 func NewDirtySet() *DirtySet { return &DirtySet{wake: make(chan struct{}, 1)} }
 
-// Add marks a database as changed. It is called for each commit.
+// Add marks a database as changed. It is called whenever the position that the database's readers see changes.
 func (m *DirtySet) Add(d *database.Database) {
 	if d.InDirtySet.Swap(true) {
 		return
@@ -47,9 +47,11 @@ func (m *DirtySet) drain() []*database.Database {
 	return all
 }
 
-// Run emits a commit event with the new position of each changed database, at most once per commitInterval,
-// until ctx is done. It determines which tables were modified only if a client is subscribed to commit
-// events, or was within the last minute. Otherwise the event has events.AnyTable.
+// Run emits a commit event with the new position of each changed database, until ctx is done. It emits at most
+// one event per database in each commitInterval.
+//
+// Run determines the modified tables only if a client is subscribed to commit events, or was within the last
+// minute. Otherwise the event says that any table may have changed (events.AnyTable).
 func (m *DirtySet) Run(ctx context.Context, log *events.Log) error {
 	reported := map[*database.Database]walstream.Position{}
 	tables := newTableTracker()

@@ -25,9 +25,9 @@ const (
 	overviewTimeout = time.Second
 	// overviewTTL is how long the gathered responses are cached.
 	overviewTTL = 400 * time.Millisecond
-	// restorableTTL is the minimum time between two listings of the archive, which find the time range that
-	// each database can be restored to. restorableRetry applies instead if some database had nothing to
-	// restore.
+	// restorableTTL is how long the result of listing the archive is cached. The result is the time range to
+	// which each database can be restored. If some database has no such range, the shorter restorableRetry
+	// applies instead.
 	restorableTTL   = time.Minute
 	restorableRetry = 5 * time.Second
 	// lagStep is the interval between lag samples, and maxLagSamples is the number of samples retained.
@@ -54,8 +54,8 @@ func (l *lagHistory) all() []float64 {
 	return slices.Clone(l.values)
 }
 
-// worstLag returns the largest lag among databases in milliseconds, or a negative value if none of them is
-// following a primary.
+// worstLag returns the largest replication lag among databases, in milliseconds. It returns -1 if no database
+// reports a lag, as on the primary.
 func worstLag(databases []*database.Database, now time.Time) float64 {
 	worst := -1.0
 	for _, d := range databases {
@@ -99,7 +99,7 @@ type Overviews struct {
 
 	mu         sync.Mutex
 	restorable []api.Restorable // guarded by mu
-	wanted     chan struct{}    // signaled by each call of Overview
+	wanted     chan struct{}    // signaled by Overview to make RefreshRestorable list the archive
 }
 
 // Overview returns this node's status, the state that each node reports, and the cached time ranges that the
@@ -149,9 +149,9 @@ func (o *Overviews) gather(ctx context.Context) []api.NodeOverview {
 	return all
 }
 
-// RefreshRestorable lists the archive to update the cached time ranges that it can restore. It does so only
-// while overviews are being requested. It runs until ctx is done, or returns immediately if there is no
-// archive.
+// RefreshRestorable updates the cached time ranges to which the archive can restore each database. It lists the
+// archive only if an overview was requested since the previous listing started. It runs until ctx is done, or
+// returns immediately if there is no archive.
 func (o *Overviews) RefreshRestorable(ctx context.Context) error {
 	for o.Config.Archive != "" {
 		select {

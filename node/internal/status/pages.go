@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it
-// periodically closes its snapshot, so that SQLite can reset the WAL. It then pauses for as long as it has
-// read, to limit disk load. The pages of a full scan may therefore come from different snapshots.
+// pageReader implements [rows.Pages] for a database as local readers see it. During a full scan it periodically
+// closes its snapshot, so that SQLite can reset the WAL. To limit disk load, it then sleeps for the same
+// duration that it held the snapshot. The pages of a full scan may therefore come from different snapshots.
 type pageReader struct {
 	ctx      context.Context
 	database *database.Database

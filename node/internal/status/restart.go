@@ -16,13 +16,17 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// next returns the events for the changes from the previous view, was, to v. was is nil right after the node
-// starts. reported is the epoch of the last primary event that the node stored before it started.
+// next returns the events for the changes between the previous view of the cluster and v. The previous view
+// (the was argument) is nil right after the node starts. The reported argument is the epoch of the last primary
+// event that the node stored before it started.
 //
 // After a start, Raft rebuilds the replicated state by replaying its log. Those changes are old, so they
-// produce no events; only local observations do. The first view after the replay also yields an event for
-// each primary that the node missed while it was down, that is, each one after the reported epoch. If that
-// epoch is not in the history, it yields one event for the current primary.
+// produce no events. Only the node's own observations, such as a member becoming unreachable, produce events
+// during the replay.
+//
+// The first view after the replay also yields an event for each primary that the node missed while it was down.
+// These are the primaries after the reported epoch. If the view's history lacks that epoch, next yields one
+// event for the current primary instead.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -40,9 +44,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of v with the archive state, guard state and member liveness taken from was.
-// Comparing v with the result finds only changes in these values, which the node observes itself rather than
-// replaying them from the Raft log.
+// withLocalState returns a copy of v that has the previous view's archive state, guard state and member
+// liveness. The node observes these values itself, whereas the rest of a view comes from the Raft log.
+// Comparing v with the copy therefore finds only locally observed changes.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -12,27 +12,29 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// tableTracker determines which tables commits have modified. It combines the numbers of the written pages,
-// taken from the log, with a per-database map from pages to tables. While the map is not available, it
-// reports events.AnyTable.
+// tableTracker determines which tables commits have modified. It reads the numbers of the written pages from
+// the transaction log, and looks them up in a per-database map from pages to tables. While that map is not
+// available, it reports that any table may have changed (events.AnyTable).
 //
 // A single goroutine uses the tracker. The maps are built in background goroutines.
 type tableTracker struct {
 	byDatabase map[*database.Database]*tableMap
 	builders   sync.WaitGroup
-	buildSlot  chan struct{} // semaphore that allows one build at a time
+	buildSlot  chan struct{} // semaphore that lets only one page-to-table map be built at a time
 }
 
 // tableMap maps the pages of one database to its tables.
 type tableMap struct {
-	done  chan struct{} // closed when the build has finished and set the fields below
-	names *rows.Names   // nil if the build failed
+	done  chan struct{} // closed when the goroutine that builds this map has finished
+	names *rows.Names   // the page-to-table map; nil if building it failed
 	at    walstream.Position
-	since walstream.Position // position when the build finished; earlier commits are reported as AnyTable
+	// since is the database's position when the map was finished. The map is not trusted for earlier commits,
+	// so they are reported as possibly changing any table.
+	since walstream.Position
 	began time.Time
 	took  time.Duration
 
-	unknownPage bool // the last lookup found a page that belongs to no known table
+	unknownPage bool // the last lookup found a written page whose table is unknown
 }
 
 func newTableTracker() *tableTracker {
@@ -44,8 +46,9 @@ func newTableTracker() *tableTracker {
 // of two builds.
 const rebuildFactor = 10
 
-// startBuild starts building a database's page-to-table map in the background. If known is nil, it creates a
-// new map from the interior b-tree pages only. Otherwise it completes the map known by reading all pages.
+// startBuild starts building a database's page-to-table map in the background. If the known argument is nil, it
+// builds a new map quickly, from the schema and the interior b-tree pages. Otherwise it reads all pages of the
+// database to fill the gaps in that existing map.
 func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &tableMap{done: make(chan struct{}), began: time.Now()}
 	t.byDatabase[d] = l
@@ -69,8 +72,9 @@ func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, kno
 	})
 }
 
-// readNames returns a new page-to-table map if the given map is nil. Otherwise it completes the given map
-// with a full scan.
+// readNames builds the map from a database's pages to its tables. If names is nil, it returns a new map, for
+// which it reads only the schema and the interior b-tree pages. Otherwise it reads all pages to fill the gaps
+// in names, and returns names.
 func readNames(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
 	p, err := openPages(ctx, d, names != nil)
 	if err != nil {
@@ -104,8 +108,9 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		// Do not rebuild the map yet. The database file may merely be ahead of the log, in which case the next call
-		// succeeds.
+		// A written page is missing from the page-to-table map. Do not rebuild the map on the first miss. The
+		// snapshot may merely contain newer commits than those read from the transaction log. In that case the
+		// lookup for the next commit event succeeds.
 		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:
@@ -130,7 +135,8 @@ func (l *tableMap) next(ctx context.Context, d *database.Database, now walstream
 	if err != nil || len(written) == 0 {
 		return nil, err
 	}
-	// Open the snapshot after reading the log, so that it includes the commits just read.
+	// Open the database snapshot after reading the transaction log, so that the snapshot includes the commits
+	// just read.
 	p, err := openPages(ctx, d, false)
 	if err != nil {
 		return nil, err

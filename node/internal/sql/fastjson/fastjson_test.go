@@ -27,7 +27,7 @@ var unusual = []string{
 	`{"requests":[{"type":"execute","stmt":{"args":[{"type":"float","value":1e999},{"type":"integer","value":3}]}}]}`,
 }
 
-// Whatever the fast decoder accepts, package hrana decodes to the same pipeline.
+// If the fast decoder accepts a request, package hrana decodes that request to the same pipeline.
 func TestDecodeMatchesHrana(t *testing.T) {
 	for _, text := range simple {
 		if _, ok := decodeSimple([]byte(text)); !ok {
@@ -49,7 +49,8 @@ func TestDecodeMatchesHrana(t *testing.T) {
 				body = slices.Insert(body, at, c)
 			case 2:
 				body = slices.Delete(body, at, at+1)
-			default: // repeat a part, which can repeat a field
+			// Duplicate up to 59 bytes of the request body, which can produce a repeated JSON field.
+			default:
 				body = slices.Insert(body, at, slices.Clone(body[at:min(len(body), at+random.IntN(60))])...)
 			}
 		}

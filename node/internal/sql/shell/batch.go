@@ -23,16 +23,18 @@ func (b batch) onlyQueries() bool {
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches. open says whether a transaction is open before the first statement.
+// split divides statements into batches, each of which is sent in one request. The open argument says whether a
+// transaction is open before the first statement.
 //
-// Queries get batches of their own, because the node can then stream their results from its own replica. The
-// exception is a transaction that writes: it stays in one batch, so that it does not hold the write lock
-// while results are printed. If a whole transaction only reads, its BEGIN is marked readOnly, so that it runs
-// on the replica.
+// Queries get batches of their own, because the node can then stream their results from its own replica.
+// However, split does not divide a transaction that writes, so that the write lock is not held while results
+// are printed. If statements includes a complete deferred transaction that only reads, split marks its BEGIN as
+// readOnly, so that it runs on the replica.
 func split(statements []statement, open bool) (batches []batch) {
 	start := 0
 	for at := 0; at < len(statements); open = false {
-		// The unit is the rest of a transaction, or else a single statement.
+		// Process one unit of statements per iteration. A unit is a single statement outside a transaction, or
+		// else all statements through the end of the transaction.
 		unit, closed := batch(statements[at:at+1]), false
 		if open || unit[0].kind == kindBegin {
 			unit = statements[at:]
@@ -57,16 +59,18 @@ func split(statements []statement, open bool) (batches []batch) {
 	return batches
 }
 
-// step identifies a step of a Hrana batch. It is either a statement, given by its index, or the probe after
-// that statement, which tests whether a transaction is still open.
+// step identifies one entry of a batch request. The entry is either a statement, given by its index, or a
+// probe: an extra query after that statement which tests whether a transaction is open.
 type step struct {
 	statement int
 	probe     bool
 }
 
-// plan returns the Hrana batch for b. Each statement runs only if the previous one succeeded. A statement
-// that can start or end a transaction is followed by a probe, which runs only if no transaction is open. The
-// session thus learns the transaction state from SQLite instead of inferring it.
+// plan builds the request for b, and a list that identifies each step of the request. Each statement runs only
+// if the previous one succeeded.
+//
+// After a statement that can start or end a transaction, plan adds a probe: a "SELECT 1" that the node runs
+// only if no transaction is open. Whether the probe ran tells the session SQLite's actual transaction state.
 func (b batch) plan() (*hrana.Batch, []step) {
 	var (
 		request  hrana.Batch

@@ -46,8 +46,9 @@ func (r *run) dotCommand(ctx context.Context, line string) error {
 	return fmt.Errorf("the dot command %s is not supported; lsnode sql has .tables, .schema, .help and .quit", name)
 }
 
-// tableMatches returns an SQL condition for the rows of sqlite_schema whose table matches pattern. As in
-// sqlite3, the pattern may be quoted and is a GLOB pattern if it looks like one, and otherwise a LIKE pattern.
+// tableMatches returns an SQL condition that selects the rows of sqlite_schema whose table name matches
+// pattern. The pattern may be quoted, and an empty one matches all rows. A pattern that contains *, ? or [ is
+// matched with GLOB, and any other with LIKE.
 func tableMatches(pattern string) string {
 	if n := len(pattern); n >= 2 && pattern[0] == pattern[n-1] && (pattern[0] == '"' || pattern[0] == '\'') {
 		pattern = pattern[1 : n-1]
@@ -78,8 +79,8 @@ func (r *run) printQuery(ctx context.Context, sql string) error {
 	return nil
 }
 
-// schema prints CREATE statements as the sqlite3 shell does. Formats other than Table print them as rows,
-// so that the output remains valid.
+// schema implements the .schema command. In the Table format, it prints CREATE statements as the sqlite3 shell
+// does. In the other formats, it prints them as rows, so that the output remains valid CSV or JSON.
 func (r *run) schema(ctx context.Context, pattern string) error {
 	from := " FROM sqlite_schema WHERE sql IS NOT NULL AND " + tableMatches(pattern) + " ORDER BY rowid"
 	if r.cfg.Format != Table {
@@ -97,7 +98,8 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 		case strings.HasPrefix(sql, "CREATE VIEW "), strings.HasPrefix(sql, "CREATE VIRTUAL TABLE "):
 			sql += r.columnComment(ctx, textAt(row, 1))
 		}
-		for _, end := range []string{";", "\n;", "*/;"} { // The stored text may end inside a comment.
+		// Append a semicolon. The stored SQL may end inside a comment, which must be closed first.
+		for _, end := range []string{";", "\n;", "*/;"} {
 			if isComplete(sql + end) {
 				sql += end
 				break
@@ -111,8 +113,8 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 	return nil
 }
 
-// columnComment returns the comment in which sqlite3 lists the columns of a view or virtual table, or "" if
-// they cannot be determined.
+// columnComment returns the SQL comment in which sqlite3's .schema lists the columns of a view or virtual
+// table. It returns "" if the columns cannot be determined or a name contains "*/".
 func (r *run) columnComment(ctx context.Context, table string) string {
 	info, err := r.query(ctx, "PRAGMA table_info('"+strings.ReplaceAll(table, "'", "''")+"')")
 	if err != nil || len(info.Rows) == 0 {

@@ -18,14 +18,17 @@ const (
 	escape     = 0x1b
 	pasteStart = "\x1b[200~"
 	pasteEnd   = "\x1b[201~"
-	// editingKeys are the control characters that [term.Terminal] acts on.
+	// editingKeys are the control characters with which the user edits a line in [term.Terminal], such as
+	// Backspace and Ctrl-A.
 	editingKeys = "\x01\x02\x04\x05\x06\x08\x0b\x0c\x0e\x10\x14\x15\x17\x7f"
 )
 
 // Unicode noncharacters that stand in for input that [term.Terminal] would silently drop.
 const (
-	markInvalid     = '\uffff' // a byte that is not UTF-8, or a control character that is not an editing key
-	markReplacement = '\ufffe' // U+FFFD
+	// markInvalid stands in for input that the shell refuses to run, such as invalid UTF-8, an unsupported
+	// escape sequence or an unsupported control character.
+	markInvalid     = '\uffff'
+	markReplacement = '\ufffe' // stands in for a U+FFFD that the user entered
 )
 
 var (
@@ -45,7 +48,7 @@ type editor struct {
 	// editor.
 	interrupt atomic.Pointer[func()]
 
-	translated  bytes.Buffer // translated keys that the terminal field has not read yet
+	translated  bytes.Buffer // input that is ready for term.Terminal but that it has not read yet
 	afterCR     bool         // the previous key was a carriage return
 	interrupted bool         // Ctrl-C ended the current line
 }
@@ -60,11 +63,13 @@ func newEditor(ctx context.Context, in io.Reader, out io.Writer) *editor {
 	e.terminal = term.NewTerminal(struct {
 		io.Reader
 		io.Writer
-	}{e, &replacingWriter{out, "\t", " "}}, "") // The terminal counts a tab as one column.
+		// Echo a tab as a space, because term.Terminal counts it as one column.
+	}{e, &replacingWriter{out, "\t", " "}}, "")
 	return e
 }
 
-// watch copies in to w. It reads while a statement runs, because in raw mode Ctrl-C is a byte, not a signal.
+// watch copies the user's keystrokes to w. It continues reading while a statement runs, so that it can detect
+// Ctrl-C, which in raw mode is a byte, not a signal.
 func (e *editor) watch(in io.Reader, w *io.PipeWriter) {
 	chunks := make(chan []byte, 256) // buffers input that is typed while a statement runs
 	var readErr error
@@ -87,8 +92,8 @@ func (e *editor) watch(in io.Reader, w *io.PipeWriter) {
 	}
 }
 
-// readLine returns the next line. It returns errInterrupted for Ctrl-C, and the line with errInvalidLine if
-// the line cannot be represented exactly.
+// readLine returns the next line, or errInterrupted if the user presses Ctrl-C. If the line has invalid UTF-8
+// or an unsupported control character, readLine returns both the line and errInvalidLine.
 func (e *editor) readLine(prompt string) (string, error) {
 	e.terminal.SetPrompt(prompt)
 	line, err := e.terminal.ReadLine()
@@ -104,8 +109,8 @@ func (e *editor) readLine(prompt string) (string, error) {
 	return strings.ReplaceAll(line, string(markReplacement), "\ufffd"), nil
 }
 
-// Read implements [io.Reader] for e.terminal. It translates one key at a time, so that it never runs ahead
-// of the line being edited.
+// Read implements [io.Reader] and supplies the input of e.terminal. It translates one keystroke at a time, so
+// that it does not process keys that belong to the next line.
 func (e *editor) Read(p []byte) (int, error) {
 	for e.translated.Len() == 0 {
 		if err := e.translateKey(); err != nil {
@@ -153,7 +158,7 @@ func (e *editor) translateSequence() error {
 	}
 	sequence := []byte{escape}
 	if next[0] == '[' || next[0] == 'O' {
-		// After the introducer come parameters and a final byte, which is '@' or above.
+		// After "ESC [" or "ESC O", read the parameters and the final byte, which is '@' or above.
 		for len(sequence) < 3 || sequence[len(sequence)-1] < '@' && len(sequence) < 16 {
 			c, err := e.keys.ReadByte()
 			if err != nil {
@@ -164,11 +169,12 @@ func (e *editor) translateSequence() error {
 		sequence[1] = '[' // Some terminals send ESC O A for the key ESC [ A.
 	}
 	switch last := sequence[len(sequence)-1]; {
-	// Ignore bracketed-paste markers; another program left that mode on.
+	// Ignore the markers around pasted text. The terminal sends them if another program left bracketed-paste
+	// mode on.
 	case string(sequence) == pasteStart || string(sequence) == pasteEnd:
 	case len(sequence) > 2 && (last == '~' || last >= 'A' && last <= 'Z'): // a cursor or function key
 		e.translated.Write(sequence)
-	default: // for example, a color code in pasted text
+	default: // an unsupported escape sequence, such as a color code in pasted text
 		e.insert(markInvalid)
 	}
 	return nil

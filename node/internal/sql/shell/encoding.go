@@ -41,7 +41,7 @@ type utf16Reader struct {
 	order   binary.ByteOrder
 	unit    [2]byte
 	decoded bytes.Buffer
-	err     error // returned once decoded is empty
+	err     error // read or decoding error; Read returns it after all decoded text
 }
 
 // Read implements [io.Reader].

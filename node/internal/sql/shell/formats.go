@@ -30,9 +30,9 @@ func formatValue(v any) string {
 	return "NULL"
 }
 
-// formatReal formats f in the notation of the sqlite3 shell: always with a decimal point, and with an
-// exponent only below 1e-4 and from 1e15. Where sqlite3 rounds to 15 digits, formatReal prints as many as are
-// needed to read the same number back.
+// formatReal formats f in the notation of the sqlite3 shell. A finite number always has a decimal point. It has
+// an exponent if its magnitude is nonzero and below 1e-4, or at least 1e15. Whereas sqlite3 rounds to 15
+// digits, formatReal prints as many as are needed to read the same number back.
 func formatReal(f float64) string {
 	if math.IsInf(f, 0) {
 		return strings.TrimPrefix(strconv.FormatFloat(f, 'g', -1, 64), "+")
@@ -118,7 +118,8 @@ func (t *tableEncoder) page(rows [][]any) {
 		}
 	}
 	for _, cells := range lines {
-		padding := 0 // Written only before a nonempty cell, so that lines have no trailing spaces.
+		// Write the padding only when a nonempty cell follows, so that no line ends in padding.
+		padding := 0
 		for column, cell := range cells {
 			if cell != "" {
 				t.out.WriteString(strings.Repeat(" ", padding) + cell)
@@ -133,8 +134,8 @@ func (t *tableEncoder) page(rows [][]any) {
 func (*tableEncoder) end(int64, int64, bool) {}
 func (*tableEncoder) close()                 {}
 
-// csvEncoder writes RFC 4180 fields. It does not use encoding/csv, which cannot distinguish NULL (an empty
-// field) from empty text ("") as sqlite3 does.
+// csvEncoder writes rows as CSV with RFC 4180 quoting. Like sqlite3, it writes NULL as an empty field and empty
+// text as "". It does not use encoding/csv, which cannot make that distinction.
 type csvEncoder struct {
 	out         *bufio.Writer
 	spreadsheet bool
@@ -186,7 +187,8 @@ func (c *csvEncoder) field(v any) string {
 	if first, _ := utf8.DecodeRuneInString(trimmed); c.spreadsheet && strings.ContainsRune("=+-@＝＋－＠", first) {
 		text = "'" + text
 	}
-	// Spreadsheets also split at semicolons and tabs, depending on the locale, so all text is quoted for them.
+	// In spreadsheet mode, quote all text, because spreadsheets in some locales also split fields at semicolons
+	// and tabs.
 	if c.spreadsheet || text == "" || strings.TrimLeftFunc(text, unicode.IsSpace) != text || strings.ContainsAny(text, ",\"\r\n") {
 		return `"` + strings.ReplaceAll(text, `"`, `""`) + `"`
 	}

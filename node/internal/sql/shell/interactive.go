@@ -20,7 +20,8 @@ import (
 // tokenPollInterval is how often the shell checks for a rotated token while a transaction is open.
 const tokenPollInterval = 200 * time.Millisecond
 
-// Interact runs the interactive shell on the terminal in until the user exits, and closes the session.
+// Interact runs the interactive shell until the user exits, and then closes the session. It reads from the
+// given file, which must be a terminal.
 func (s *Session) Interact(ctx context.Context, in *os.File) (err error) {
 	// The terminal stays in raw mode while statements run. In canonical mode the kernel would truncate the
 	// long lines of a paste that is still arriving.
@@ -58,7 +59,8 @@ func (s *Session) interact(ctx context.Context, in io.Reader, size func() (width
 			prompt = strings.Repeat(" ", max(0, utf8.RuneCountInString(s.cfg.Database)-1)) + "-> "
 		}
 		if width, height, err := size(); err == nil && width > 0 {
-			_ = e.terminal.SetSize(width, height) // A write error also fails the next read.
+			// Ignore the error: it only means that the line could not be redrawn.
+			_ = e.terminal.SetSize(width, height)
 		}
 		line, err := s.awaitLine(ctx, func() (string, error) { return e.readLine(prompt) })
 		switch {
@@ -138,9 +140,10 @@ func (s *Session) runInput(ctx context.Context, e *editor, input string) error {
 	return err
 }
 
-// awaitLine waits for the next line of input. While a transaction is open, it also watches the token file.
-// If the token is rotated, awaitLine sends a harmless request with the new token, because the node would
-// roll back a transaction that still uses the old one.
+// awaitLine calls the line callback, which waits for the next line of input. While a transaction is open,
+// awaitLine also polls the file that holds the authentication token. If the token is rotated, awaitLine sends a
+// harmless request with the new token. Otherwise the node would roll back the transaction after revoking the
+// old token.
 func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (string, error) {
 	if !s.open {
 		return line()
@@ -152,8 +155,9 @@ func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (s
 	polling.Go(func() {
 		for backoff.Sleep(waiting, tokenPollInterval) {
 			if s.fileToken() != s.token {
-				// This request only presents the new token. If it fails, the user's next statement reports that the
-				// transaction was lost.
+				// Send a harmless request, so that the node ties the open transaction to the new authentication
+				// token. Ignore a failure: if the node rolls the transaction back, the user's next statement
+				// reports that.
 				_, _ = s.pipeline(ctx, hrana.Request{Type: "get_autocommit"})
 			}
 		}

@@ -21,7 +21,8 @@ func (n *testNode) interact(keys io.Reader) string {
 	return out.String()
 }
 
-// Typed and pasted text is stored exactly or not at all.
+// The interactive shell runs typed and pasted SQL exactly as entered, or does not run it at all. Each case
+// sends keystrokes and then checks the contents of the database.
 func TestInteractiveInput(t *testing.T) {
 	long := strings.Repeat("é\t", 10000)
 	const trigger = "-- comment\rCREATE TRIGGER a AFTER UPDATE ON t BEGIN\r  SELECT 'X';\r  INSERT INTO t VALUES('body');\rEND;\r"
@@ -64,7 +65,8 @@ func TestInteractiveAbandonedTransaction(t *testing.T) {
 	}
 }
 
-// after returns a reader that blocks until done is closed and then delivers keys.
+// after returns a reader that blocks until the done channel is closed and then delivers keys. It fails the test
+// if it has to wait for a minute.
 func after(t *testing.T, done <-chan struct{}, keys string) io.Reader {
 	return io.MultiReader(readerFunc(func([]byte) (int, error) {
 		select {
@@ -94,8 +96,8 @@ func TestCtrlCCancelsQuery(t *testing.T) {
 	}
 }
 
-// If the token is rotated while the shell waits for input, the shell presents the new token to keep its
-// transaction open.
+// The shell keeps its transaction open across a rotation of the authentication token. It sends a request with
+// the new token while it waits for input.
 func TestShellFollowsRotation(t *testing.T) {
 	n := startNode(t, "")
 	n.client.TokenFile = filepath.Join(t.TempDir(), "token")

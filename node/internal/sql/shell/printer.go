@@ -47,7 +47,7 @@ type printer struct {
 	columns []string
 	started bool // the encoder has begun the current result
 	rows    [][]any
-	size    int // approximate bytes in rows
+	size    int // approximate size of the buffered rows, in bytes
 }
 
 func newPrinter(f Format, out *bufio.Writer) *printer {

@@ -7,17 +7,20 @@ import (
 
 // progress records how much of a script is committed, so that an error can say where to resume.
 type progress struct {
-	settled    statement // last statement after which no transaction was open; its number is 0 if there is none
-	wrote      bool      // a statement that may write was committed
-	rolledBack bool      // the script itself rolled back a transaction
-	changed    int64     // rows changed by committed statements
+	// settled is the latest successful statement that left no transaction open. Its number is 0 if there is
+	// none.
+	settled    statement
+	wrote      bool  // a statement that may write was committed
+	rolledBack bool  // the script itself rolled back a transaction
+	changed    int64 // rows changed by committed statements
 
 	begin          statement // statement that opened the current transaction
 	pendingWrote   bool      // the open transaction has run a statement that may write
 	pendingChanged int64     // rows changed by the open transaction
 }
 
-// record notes that st succeeded. wasOpen and isOpen say whether a transaction was open before and after it.
+// record notes that the statement st succeeded. wasOpen and isOpen say whether a transaction was open before
+// and after it.
 func (p *progress) record(st statement, changed int64, wasOpen, isOpen bool) {
 	st.text = ""
 	p.pendingWrote = p.pendingWrote || st.kind == kindWrite
@@ -37,11 +40,11 @@ func (p *progress) record(st statement, changed int64, wasOpen, isOpen bool) {
 }
 
 // account returns sentences that tell the user which statements of a script were committed. Call it after the
-// script has stopped. open says whether a transaction was open, and failed is nil if the script ran to its
-// end.
+// script has stopped. The open argument says whether a transaction was open at that point. The failed argument
+// is nil if no statement failed.
 //
-// It makes no claim about a failed statement outside a transaction, because under ON CONFLICT FAIL SQLite
-// keeps the rows that such a statement has already changed.
+// If a statement failed outside a transaction, account does not claim that it changed nothing. Under ON
+// CONFLICT FAIL, SQLite keeps the rows that the statement has already changed.
 func (p *progress) account(open bool, failed *statementError) string {
 	var sentences []string
 	say := func(format string, values ...any) { sentences = append(sentences, fmt.Sprintf(format, values...)) }

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// responseTimeout is how long the node may be silent beyond the transaction's time limit. It leaves the
+	// responseTimeout is added to Config.Time to give the longest wait for data from the node. It leaves the
 	// node time to find a primary, run a slow query and confirm a commit.
 	responseTimeout = 65 * time.Second
 	closeTimeout    = 5 * time.Second
@@ -71,7 +71,7 @@ func (t *timedReader) Read(p []byte) (int, error) {
 	return t.in.Read(p)
 }
 
-// fileToken returns the content of the client's token file, or "" if there is none.
+// fileToken returns the authentication token in the client's token file, or "" if it cannot read one.
 func (s *Session) fileToken() string {
 	token, _ := api.ReadToken(s.cfg.Client.TokenFile)
 	return token
@@ -81,7 +81,8 @@ func (s *Session) badResponse(err error) error {
 	return fmt.Errorf("read response of node at %s: %w", s.cfg.Client.Address, err)
 }
 
-// pipeline sends one request. If the request is a batch, it returns the results of the steps.
+// pipeline sends q to the node and waits for the whole response. If q is a batch of statements, pipeline
+// returns their results.
 func (s *Session) pipeline(ctx context.Context, q hrana.Request) (result hrana.BatchResult, err error) {
 	err = s.post(ctx, hrana.FormPipeline, hrana.Pipeline{Baton: s.baton, Requests: []hrana.Request{q}}, func(d *json.Decoder) error {
 		var response struct {
@@ -123,8 +124,8 @@ func (s *Session) query(ctx context.Context, sql string) (*hrana.StmtResult, err
 	return result.Results[0], nil
 }
 
-// buffered runs a batch as a pipeline, whose response arrives whole. It converts the results to cursor
-// entries, so that handle sees the same input as with [Session.streamed].
+// buffered runs a batch and waits for the whole response. It then passes the results to the handle callback one
+// entry at a time, in the form that [Session.streamed] uses.
 func (s *Session) buffered(ctx context.Context, batch *hrana.Batch, handle func(hrana.Entry) error) error {
 	result, err := s.pipeline(ctx, hrana.Request{Type: "batch", Batch: batch})
 	emit := func(e hrana.Entry) {
@@ -146,7 +147,8 @@ func (s *Session) buffered(ctx context.Context, batch *hrana.Batch, handle func(
 	return err
 }
 
-// streamed runs a batch as a cursor, and passes each entry to handle as it arrives.
+// streamed runs a batch through the node's streaming (cursor) endpoint. It passes each entry of the response,
+// such as a row, to the handle callback as it arrives.
 func (s *Session) streamed(ctx context.Context, batch *hrana.Batch, handle func(hrana.Entry) error) error {
 	request := struct {
 		Baton string       `json:"baton,omitempty"`

@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Limits on the statements that are read ahead, and thus on one batch. A larger statement is sent alone.
+// Limits on the statements that are read from a script before they are sent, and thus on one request. A
+// statement larger than maxBatchBytes is sent alone.
 const (
 	maxBatchBytes      = 1 << 20
 	maxBatchStatements = 1000
@@ -21,12 +22,12 @@ const (
 // [Session.abandoned].
 var errAbandoned = errors.New("the transaction was interrupted by a failed request; enter ROLLBACK, then start it again")
 
-// statementError is the failure that stopped a run.
+// statementError is the failure of a statement, which stops a script or one input of the interactive shell.
 type statementError struct {
 	at  statement
 	err error
-	// lastUnknown is set if a request's outcome is unknown. The statements from the at field through
-	// lastUnknown may or may not have been committed.
+	// lastUnknown is set if a request failed and may or may not have committed its statements. It is the last
+	// statement of that request, and e.at is the first.
 	lastUnknown *statement
 }
 
@@ -43,15 +44,16 @@ type run struct {
 	printer  *printer
 	progress progress
 
-	pending []statement // scanned but not yet sent
-	size    int         // bytes in pending
+	pending []statement // statements that were scanned but not yet sent
+	size    int         // total length of the pending statements, in bytes
 }
 
 func (s *Session) newRun(script io.Reader) *run {
 	return &run{Session: s, scanner: newScanner(script), printer: newPrinter(s.cfg.Format, s.out)}
 }
 
-// all runs the statements up to the first that fails, which it reports as a [*statementError].
+// all runs the script's statements in order and stops at the first failure. It reports a failed statement as a
+// [*statementError].
 func (r *run) all(ctx context.Context) (err error) {
 	defer func() {
 		if closeErr := r.printer.close(); err == nil {
@@ -80,7 +82,7 @@ func (r *run) all(ctx context.Context) (err error) {
 		case r.abandoned && st.kind != kindRollback:
 			return &statementError{at: st, err: errAbandoned}
 		case r.abandoned:
-			// Treat SQLITE_ERROR as success: it means that the transaction is already gone.
+			// If ROLLBACK fails with SQLITE_ERROR, the node has no open transaction, so treat that as success.
 			_, err := r.query(ctx, "ROLLBACK")
 			if e, ok := errors.AsType[*hrana.Error](err); err != nil && (!ok || e.Code != "SQLITE_ERROR") {
 				return &statementError{at: st, err: err}
@@ -106,13 +108,16 @@ func (r *run) flush(ctx context.Context) error {
 
 // outcome is the node's report on one statement of a batch.
 type outcome struct {
-	done       bool
-	changed    int64
-	autocommit bool // no transaction was open after the statement; only set if it controls transactions
+	done    bool
+	changed int64
+	// autocommit is true if no transaction was open after the statement. It is determined only for statements
+	// that can start or end a transaction.
+	autocommit bool
 	failure    *hrana.Error
 }
 
-// send runs b, prints its results, and fills in outcomes. A commit is confirmed only if send returns nil.
+// send runs the batch b, prints its results, and records in outcomes what happened to each statement. If send
+// returns an error, outcomes does not prove that anything was committed.
 func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 	request, steps := b.plan()
 	transport := r.buffered
@@ -131,7 +136,9 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		case current.probe: // A probe step runs only outside a transaction, so even a failed probe shows that none is open.
+		// A probe is an extra query that the node skips while a transaction is open. Any result for it, even an
+		// error, therefore shows that no transaction is open.
+		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":
 			r.printer.begin(e.Cols)
@@ -188,7 +195,9 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 	case mayCommit:
 		last := b[len(b)-1]
 		failed.lastUnknown = &last
-	default: // The batch cannot have committed anything, so name the statement that was running.
+	// The batch cannot have committed anything, so its outcome is not in doubt. Attribute the error to the
+	// first statement that did not finish.
+	default:
 		failed.at = b[max(0, slices.IndexFunc(outcomes, func(o outcome) bool { return !o.done }))]
 	}
 	return failed

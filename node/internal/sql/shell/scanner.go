@@ -19,7 +19,7 @@ type kind int
 
 const (
 	kindWrite    kind = iota // any statement that may change the database
-	kindQuery                // SELECT or VALUES
+	kindQuery                // SELECT, VALUES, or a WITH statement that does not write
 	kindOther                // EXPLAIN or PRAGMA foreign_keys, which do not write but cannot be streamed like a query
 	kindBegin                // BEGIN or SAVEPOINT
 	kindCommit               // COMMIT or END
@@ -99,13 +99,13 @@ func (s state) next(token string) state {
 	return inStatement
 }
 
-// scanner splits a script into statements at the same places as sqlite3_complete. Unlike that function, it
-// reads each byte once and needs no cgo.
+// scanner splits a script into SQL statements and dot commands. It ends an SQL statement at the same place as
+// sqlite3_complete does. Unlike that function, it reads each byte once and needs no cgo.
 type scanner struct {
 	in    *bufio.Reader
 	line  int   // current line, from 1
 	count int   // statements returned so far
-	err   error // first read error, or io.EOF
+	err   error // the error that ended scanning; io.EOF at the end of the input
 	// unfinished is set if the input ended inside a statement or a block comment.
 	unfinished bool
 
@@ -160,8 +160,8 @@ func (s *scanner) scan() (statement, error) {
 	}
 }
 
-// classify updates k, the kind of the statement being scanned, for its next token. text is the statement so
-// far, and first says that this is its first token.
+// classify returns the kind of the statement being scanned, given its kind so far (k) and its next token. The
+// text argument is the statement so far. The first argument is true for the statement's first token.
 func classify(k kind, text []byte, first bool, token string) kind {
 	startsWith := func(word string) bool {
 		return len(text) > len(word) && bytes.EqualFold(text[:len(word)], []byte(word))
@@ -172,7 +172,9 @@ func classify(k kind, text []byte, first bool, token string) kind {
 	case k == kindQuery && (token == "INTO" || token == "UPDATE" || token == "DELETE") && startsWith("WITH"):
 		return kindWrite
 	case k == kindRollback && token == "TO":
-		return kindRelease // The transaction stays open, as it may after RELEASE.
+		// ROLLBACK TO does not end the transaction, so it must not count as a rollback. It shares a kind with
+		// RELEASE, which can also leave the transaction open.
+		return kindRelease
 	case token == "FOREIGN_KEYS" && startsWith("PRAGMA"):
 		return kindOther
 	}
@@ -186,7 +188,8 @@ var firstWords = map[string]kind{
 	"ROLLBACK": kindRollback, "RELEASE": kindRelease,
 }
 
-// finish completes st with the text that was read, and rejects text that would not reach SQLite unchanged.
+// finish returns st with the scanned text filled in. It fails if scanning has failed. It also fails if the text
+// is not valid UTF-8, because JSON encoding would silently alter such text.
 func (s *scanner) finish(st statement) (statement, error) {
 	s.count++
 	st.text = strings.TrimRight(string(s.text), " \t\r\n")
@@ -253,7 +256,7 @@ func (s *scanner) skip(prefix string) bool {
 	return true
 }
 
-// readThrough reads up to and including the byte end. It returns false if the input ends first.
+// readThrough reads up to and including the given byte. It returns false if the input ends or fails first.
 func (s *scanner) readThrough(end byte) bool {
 	for {
 		if c, ok := s.read(); !ok || c == end {
@@ -263,7 +266,8 @@ func (s *scanner) readThrough(end byte) bool {
 }
 
 // word reads the rest of the word that starts at s.text[start], and returns it in upper case. It returns ""
-// for a word that cannot be a keyword.
+// instead if the word is not ASCII, starts with a digit or $, or is longer than any keyword that the scanner
+// looks for.
 func (s *scanner) word(start int) string {
 	ascii := s.text[start] < utf8.RuneSelf
 	for isWordByte(s.peek()) {
@@ -285,8 +289,8 @@ func isWordByte(c byte) bool {
 func (s *scanner) comment(start int) {
 	if s.text[start] == '-' {
 		s.readThrough('\n')
-		// The comment runs to the end of the file and contains CRs. SQLite would silently skip any statements
-		// after them.
+		// Only LF ends a "--" comment. In a script with CR line endings, the comment therefore extends to the
+		// end of the file, and SQLite would silently skip the statements after it. Reject such a script.
 		if errors.Is(s.err, io.EOF) && bytes.ContainsRune(bytes.TrimSpace(s.text[start:]), '\r') {
 			s.err = errors.New("the script has CR line endings, which do not end a comment; convert them to LF")
 		}
@@ -305,7 +309,8 @@ func (s *scanner) comment(start int) {
 func isComplete(text string) bool {
 	s := newScanner(strings.NewReader(text))
 	for s.err == nil {
-		_, _ = s.scan() // Running the text reports any error.
+		// Ignore scan errors here. They occur again, and are reported, when the text is executed.
+		_, _ = s.scan()
 	}
 	return !s.unfinished || !errors.Is(s.err, io.EOF)
 }

@@ -22,8 +22,10 @@ type Config struct {
 	ForeignKeys string
 	Format      Format
 	Out         io.Writer // receives results
-	Messages    io.Writer // receives row counts and, in the interactive shell, errors
-	Terminal    bool      // Out is a terminal
+	// Messages receives a script's row counts and help text. The interactive shell writes its messages to Out
+	// instead.
+	Messages io.Writer
+	Terminal bool // Out is a terminal
 	// Advise, if set, adds a next step to the error of a failed HTTP request.
 	Advise func(error) error
 }
@@ -33,15 +35,16 @@ type Session struct {
 	cfg Config
 	out *bufio.Writer
 
-	baton string // identifies the Hrana stream in the next request
-	// database position from the latest response; sent with requests so that a follower's reads include the
-	// session's writes
+	baton string // opaque handle from the node that lets the next request continue the same SQL connection
+	// bookmark is the latest database position that the node has reported. Requests include it, so that reads
+	// on a follower see the session's own writes.
 	bookmark string
-	token    string // content of the token file at the last request
-	open     bool   // a transaction is open
-	// abandoned is set if a request failed while a transaction may have been open. The node may have
-	// forgotten the transaction, so the session accepts only ROLLBACK: any other statement could commit on its
-	// own.
+	token    string // authentication token that the token file held at the last request
+	// open says whether a transaction was open after the last successful statement that could start or end one.
+	open bool
+	// abandoned is set if a request failed while a transaction may have been open. The node may have lost that
+	// transaction, and a further statement could then commit on its own. The session therefore rejects SQL
+	// statements until the user enters ROLLBACK.
 	abandoned bool
 }
 
@@ -53,8 +56,8 @@ func New(cfg Config) *Session {
 	return &Session{cfg: cfg, out: bufio.NewWriterSize(cfg.Out, 64<<10)}
 }
 
-// RunScript runs the statements in script until one fails, and closes the session, which rolls back any
-// open transaction. Its error names the failed statement and says which statements were committed.
+// RunScript runs the statements in script until one fails. It then closes the session, which rolls back any
+// open transaction. If a statement fails, the error names it and says which statements were committed.
 func (s *Session) RunScript(ctx context.Context, script io.Reader) error {
 	text, err := decodeScript(&cancelableReader{ctx: ctx, in: script})
 	if err != nil {
@@ -81,7 +84,7 @@ func (s *Session) RunScript(ctx context.Context, script io.Reader) error {
 	return nil
 }
 
-// start applies the user's foreign key choice.
+// start applies Config.ForeignKeys, if set, to the SQL connection.
 func (s *Session) start(ctx context.Context) error {
 	if s.cfg.ForeignKeys == "" {
 		return nil
@@ -96,8 +99,8 @@ func (s *Session) start(ctx context.Context) error {
 	return nil
 }
 
-// close ends the stream, even if ctx is canceled, so that an open transaction releases its lock promptly. A
-// failure is harmless: the node rolls the transaction back when it expires.
+// close closes the SQL connection on the node, even if ctx is canceled, so that an open transaction releases
+// its lock promptly. A failure is harmless: the node rolls the transaction back when it expires.
 func (s *Session) close(ctx context.Context) {
 	if s.baton == "" {
 		return
@@ -119,12 +122,14 @@ func (s *Session) reportChanged(rows int64) {
 	}
 }
 
-// cancelableReader returns from Read when ctx is canceled, so that a signal ends the command while it waits
-// for standard input.
+// cancelableReader is a reader whose Read returns as soon as ctx is canceled. This lets a signal end the
+// command while it waits for standard input.
 type cancelableReader struct {
 	ctx context.Context
 	in  io.Reader
-	buf []byte // Receives the input, because an abandoned read must not write to the caller's buffer.
+	// buf receives the input in place of the caller's buffer, because the underlying read can continue after a
+	// canceled Read has returned.
+	buf []byte
 }
 
 // Read implements [io.Reader].

@@ -173,14 +173,16 @@ func TestErrorsAccountForCommits(t *testing.T) {
 	}
 }
 
-// After a failed request, the error says that statements were or were not committed only if that is certain.
-// Otherwise it reports the outcome as unknown.
+// After a failed request, the error says whether statements were committed only if that is certain. Otherwise
+// it reports the outcome as unknown.
 func TestFailedRequests(t *testing.T) {
 	dump := "BEGIN;\n" + inserts(1, 2500) + "COMMIT;"
 	for name, tt := range map[string]struct {
 		script, failAt string
-		status         int // 0 runs the request and drops the response
-		rows, want     string
+		// status is the HTTP status with which the request is rejected. If it is 0, the request runs but its
+		// response is lost.
+		status     int
+		rows, want string
 	}{
 		"lost commit":     {dump, "COMMIT", 0, "2500", "outcome of statements 1 to 2502 (lines 1 to 2502) is unknown"},
 		"lost middle":     {dump, "(1500)", 0, "0", "Nothing was committed"},
@@ -217,7 +219,8 @@ type (
 func (f readerFunc) Read(p []byte) (int, error)  { return f(p) }
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// The session never reads much more of a script than it has sent.
+// A large script is streamed to the node. The session never reads more than two batches' worth of bytes beyond
+// what the node has received.
 func TestScriptIsStreamed(t *testing.T) {
 	n := startNode(t, "CREATE TABLE t(v)")
 	var sent atomic.Int64
@@ -278,7 +281,8 @@ func TestUTF16(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		// The text before the damage is a valid statement that must not run.
+		// Append malformed UTF-16 (an odd byte or an unpaired surrogate) to a valid DELETE statement. The
+		// DELETE must not run.
 		cut := encode(order, "DELETE FROM t ")
 		for _, damaged := range []string{string(cut) + "W", string(order.AppendUint16(cut, 0xd800)) + string(encode(order, ";"))} {
 			_, err := n.run(Config{}, damaged)

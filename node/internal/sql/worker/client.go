@@ -27,7 +27,8 @@ func newClient(socket net.Conn) *client {
 	return c
 }
 
-// readFrames passes each frame to its call. When the connection fails, it closes the channels of all calls.
+// readFrames passes each frame from the worker to the call that it belongs to. When the connection fails,
+// readFrames closes the frames channel of every call in flight.
 func (c *client) readFrames() {
 	for {
 		f, err := c.receive(headSize + MaxChunk)
@@ -44,8 +45,8 @@ func (c *client) readFrames() {
 	c.calls = nil
 }
 
-// deliver passes f to its call, if that is still in flight. It returns false if the call's channel is full,
-// which means that the worker has ignored flow control (see window).
+// deliver passes f to its call, or drops f if the call is no longer in flight. It returns false if the call's
+// channel is full, which means that the worker has sent more frames than flow control allows.
 func (c *client) deliver(f frame) bool {
 	c.mu.Lock()
 	frames := c.calls[f.id]
@@ -68,7 +69,8 @@ func (c *client) connected() bool {
 	}
 }
 
-// inFlight returns the number of calls whose response has not been read completely.
+// inFlight returns the number of calls that have neither consumed the last frame of their response nor been
+// closed.
 func (c *client) inFlight() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -95,15 +97,16 @@ func (c *client) register(ctx context.Context) *call {
 		close(k.frames)
 		return k
 	}
-	for c.lastID++; c.calls[c.lastID] != nil; { // IDs wrap around.
+	// Call IDs wrap around, so skip those that are still in use.
+	for c.lastID++; c.calls[c.lastID] != nil; {
 		c.lastID++
 	}
 	k.id, c.calls[c.lastID] = c.lastID, k.frames
 	return k
 }
 
-// do sends the request f and waits for the start of the response. It returns [ErrUnavailable] if f was not
-// sent.
+// do sends the request f and waits for the start of the response. It returns [ErrUnavailable] if it could not
+// queue f for sending.
 func (k *call) do(f frame) (Response, error) {
 	if f.id = k.id; k.ctx.Err() != nil || !k.client.connected() || !k.client.send(f, k.ctx.Done()) {
 		k.unregister()
@@ -158,7 +161,8 @@ func (k *call) Read(p []byte) (int, error) {
 		if k.last {
 			return 0, io.EOF
 		}
-		// If sending fails, k.next fails too and reports the error.
+		// Allow the worker to send another chunk. This fails only if the context is canceled or the connection
+		// is closed, and k.next reports either condition instead of blocking.
 		k.client.send(frame{id: k.id, kind: kindCredit}, k.ctx.Done())
 		f, err := k.next()
 		if err != nil {
@@ -176,7 +180,8 @@ func (k *call) Read(p []byte) (int, error) {
 // Close implements [io.Closer]. It interrupts the call if it is still in flight.
 func (k *call) Close() error {
 	if k.unregister() {
-		// Do not block if the worker has stalled. The goroutine exits at the latest when the worker is killed.
+		// Send the cancellation in a goroutine, so that Close does not block if the worker has stalled. The
+		// goroutine exits at the latest when the worker is killed.
 		go k.client.send(frame{id: k.id, kind: kindCancel}, nil)
 	}
 	return nil

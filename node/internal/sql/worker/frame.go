@@ -17,11 +17,13 @@ import (
 // payload. A node and its worker are the same binary, so the format has no version.
 const (
 	// Sent by the node. The first three start a call.
-	kindRun    byte = iota // an encoded Task, followed by the pipeline
-	kindDrain              // no payload
-	kindForget             // a database path
-	kindCancel             // interrupts the call and discards the rest of its response
-	kindCredit             // permits the worker to send one more chunk
+	kindRun   byte = iota // an encoded Task, followed by the pipeline
+	kindDrain             // no payload
+	// kindForget makes the worker close its connections to a database. The payload is the database's path, or
+	// empty for all databases.
+	kindForget
+	kindCancel // interrupts the call and discards the rest of its response
+	kindCredit // permits the worker to send one more chunk of the call's response body
 
 	// Sent by the worker.
 	kindHead  // an encoded Head, followed by the first chunk of the body
@@ -31,13 +33,15 @@ const (
 
 const (
 	frameHeader = 9
-	// maxPayload is a sanity limit on the frames that the worker receives. It is far above the 16 MB request
-	// limit, because converting a request to a pipeline can multiply its size.
+	// maxPayload is a sanity limit on the frames that the worker receives. It is far above the 16 MiB limit on
+	// a client's request, because the node's conversion of the request to the worker's format can multiply its
+	// size.
 	maxPayload = 1 << 30
 	// MaxChunk is the largest part of a response body in one frame. A longer body is streamed.
 	MaxChunk = 32 << 10
-	// window is the number of chunks of one response that the worker may send ahead of the node's reading. It
-	// limits the node's memory per response, and ensures that a slow client never blocks the shared socket.
+	// window is the number of chunks of one response that the worker may send before the node has consumed
+	// them. It limits the node's memory per response, and ensures that a slow client never blocks the shared
+	// socket.
 	window = 2
 	// socketBuffer is the size of the buffers in which frames are batched.
 	socketBuffer = 64 << 10
@@ -63,7 +67,7 @@ type link struct {
 	in     *bufio.Reader // reads through the link's Read method
 	reads  uint64        // number of reads from the socket
 	queue  chan frame    // frames to send; their payloads must not be modified afterwards
-	closed chan struct{} // closed by close
+	closed chan struct{} // closed when the link shuts down
 	once   sync.Once
 }
 
@@ -87,8 +91,8 @@ func (l *link) close() {
 	})
 }
 
-// send queues f. It returns false, without queuing f, if the link or cancel is closed while the queue is
-// full.
+// send queues f for sending, and blocks while the queue is full. If the link or the cancel channel is closed
+// during that wait, send returns false without queuing f.
 func (l *link) send(f frame, cancel <-chan struct{}) bool {
 	select {
 	case l.queue <- f:
@@ -153,15 +157,17 @@ func (l *link) receive(limit uint32) (frame, error) {
 
 // Head describes a response.
 type Head struct {
-	Status  int  // HTTP status. Unless it is 200, the pipeline had no effect and the body is an error message.
+	// Status is an HTTP status. Unless it is 200, the SQL request had no effect, and the body is an error
+	// message or empty.
+	Status  int
 	Commits bool // the pipeline committed at least one transaction
-	Length  int  // length of the body, or -1 for a cursor's rows or a dump, which are sent as they are produced
+	Length  int  // length of the body, or -1 if the body (rows or a dump) is sent as it is produced
 }
 
 // headSize is the length of an encoded Head: status (2 bytes), commits (1), more (1) and length (4).
 const headSize = 8
 
-// encode encodes h. more says that further frames follow.
+// encode returns the wire form of h. The more argument says that further frames of the response follow.
 func (h Head) encode(more bool) []byte {
 	b := binary.LittleEndian.AppendUint16(make([]byte, 0, headSize), uint16(h.Status))
 	return binary.LittleEndian.AppendUint32(append(b, flag(h.Commits), flag(more)), uint32(h.Length))

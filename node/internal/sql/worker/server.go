@@ -13,21 +13,22 @@ import (
 type Handler interface {
 	// Run executes a pipeline and responds through w. ctx is canceled if the node abandons the call.
 	Run(ctx context.Context, t Task, pipeline []byte, w Responder)
-	// Drain rejects new transactions on the primary, and blocks until the open ones finish or ctx is canceled.
+	// Drain makes the handler reject new work as the primary, except in transactions that are already open. It
+	// blocks until those transactions finish or ctx is canceled.
 	Drain(ctx context.Context)
 	// Forget closes the connections to the database at path, or to all databases if path is empty. A
 	// connection that is in use is closed later, when it is released.
 	Forget(path string)
 }
 
-// Responder sends the response to one call. A handler either calls Send once, or streams a cursor's rows or a
-// dump with Write and then calls End. The methods block while the node's client is not reading. A Responder
-// is not safe for concurrent use.
+// Responder sends the response to one call. A handler either calls Send once, or streams query rows or a dump
+// with Write and then calls End. For a long response, the methods block while the node's client is not reading.
+// A Responder is not safe for concurrent use.
 type Responder interface {
 	// Send sends a complete response. The caller must not modify body afterwards.
 	Send(status int, commits bool, body []byte)
-	// Write buffers rows and sends them in chunks. Once the node has abandoned the call, this or a later Write
-	// fails.
+	// Write buffers rows and sends them in chunks. If the node has abandoned the call, Write fails once a few
+	// more chunks have been written.
 	Write(rows []byte) (int, error)
 	// End completes a response that was sent with Write.
 	End()
@@ -84,7 +85,7 @@ func (s *server) start(f frame) {
 	}
 }
 
-// control applies a kindCancel or kindCredit frame to its call, unless that has finished.
+// control applies a kindCancel or kindCredit frame to its call. It ignores the frame if the call has finished.
 func (s *server) control(f frame) {
 	s.mu.Lock()
 	w := s.calls[f.id]
@@ -96,12 +97,15 @@ func (s *server) control(f frame) {
 	default:
 		select {
 		case w.credits <- struct{}{}:
-		default: // the channel is never full, because the node allows one more chunk only after consuming one
+		// The channel has room for every valid credit (permission to send one more chunk), because the node
+		// sends a credit only after consuming a chunk.
+		default:
 		}
 	}
 }
 
-// runCalls runs w and then further calls, until enough other goroutines are idle or Serve returns.
+// runCalls runs the call w, and then waits for further calls and runs them. It exits when Serve returns, or if
+// maxSpare other goroutines are already waiting for a call.
 func (s *server) runCalls(w *reply) {
 	for w != nil {
 		s.run(w)
@@ -136,11 +140,12 @@ func (s *server) run(w *reply) {
 	delete(s.calls, w.request.id)
 }
 
-// firstChunk is the size at which the first rows of a cursor are sent. The size then doubles up to MaxChunk,
-// so that a slow query shows rows early and a fast one needs few frames.
+// firstChunk is the size in bytes of the first chunk of a streamed response. The size then doubles with each
+// chunk up to MaxChunk, so that a slow query shows rows early and a fast one needs few frames.
 const firstChunk = 4 << 10
 
-// reply is a call in the worker. It implements [Responder].
+// reply holds the worker's state for one request from the node, and sends the response. It implements
+// [Responder].
 type reply struct {
 	link    *link
 	request frame
@@ -149,8 +154,8 @@ type reply struct {
 	credits chan struct{} // receives a value for each chunk that the node has consumed
 
 	sent      int    // number of frames sent
-	pending   []byte // rows that were written but not sent
-	threshold int    // size at which pending is sent
+	pending   []byte // bytes passed to Write that have not been sent yet
+	threshold int    // number of buffered bytes at which Write sends a chunk
 }
 
 // Send implements [Responder].
@@ -164,7 +169,8 @@ func (w *reply) Send(status int, commits bool, body []byte) {
 	_ = w.sendChunk(head, body, false) // fails only if the node has abandoned the call or disconnected
 }
 
-// cursorHead describes a response of unknown length, which commits nothing.
+// cursorHead is the head of a response that is streamed with Write. Its length is unknown. Commits is false,
+// because only read-only requests are streamed.
 var cursorHead = Head{Status: http.StatusOK, Length: -1}
 
 // Write implements [Responder].
@@ -186,8 +192,8 @@ func (w *reply) End() {
 	_ = w.sendChunk(cursorHead, w.pending, false) // fails only if the node has abandoned the call or disconnected
 }
 
-// sendChunk sends part of the body. If the node has not consumed earlier chunks (see window), it waits first.
-// The first frame also carries head.
+// sendChunk sends one chunk of the response body, preceded by head if it is the first. If the limit on chunks
+// that the node has not yet consumed (window) is reached, sendChunk waits first.
 func (w *reply) sendChunk(head Head, chunk []byte, more bool) error {
 	f := frame{id: w.request.id, kind: kindLast, data: chunk}
 	switch {

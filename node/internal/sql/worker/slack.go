@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is how late the kernel may end a sleep of the worker process. Linux's default is 50 µs.
+// timerSlack is how late the kernel may end a sleep of the worker process on a host with at most two cores.
+// Linux's default is 50 µs.
 const timerSlack = 500 * time.Microsecond
 
 // startProcess starts cmd. On a host with at most two cores, the process gets coarse timers.
@@ -29,7 +30,7 @@ func startProcess(cmd *exec.Cmd) error {
 	defer runtime.UnlockOSThread()
 	old, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err == nil && unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0, 0, 0) == nil {
-		// cannot fail: the same call has just succeeded
+		// Restore the thread's timer slack. This cannot fail, because the same prctl has just succeeded.
 		defer func() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(old), 0, 0, 0) }()
 	}
 	return cmd.Start()

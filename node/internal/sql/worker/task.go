@@ -10,18 +10,23 @@ import (
 
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	Node string // ID of this node; the worker puts it in the stream handles (batons) that clients get
+	// Node is the ID of this node. The worker includes it in a client's session handle (baton) if the client's
+	// next request should come to this node.
+	Node string
 	Path string // Path of the database file.
-	// This node is primary. If false, a write by a client with write permission gets [StatusNeedsPrimary].
+	// Primary is set if this node is the primary. If it is not set, the worker does not write. A permitted
+	// write then gets [StatusNeedsPrimary], provided that the request can be repeated on the primary.
 	Primary bool
 	Write   bool          // the client has write permission
 	Open    bool          // the pipeline continues an open transaction
 	Form    hrana.Form    // response format
-	Time    time.Duration // overrides the idle and total timeouts in Limits if not zero
+	Time    time.Duration // if positive, overrides Limits.Idle and Limits.Time, and the timeouts for reads
 	Limits  Limits
-	// Arrival is set by [Serve] to the sequence number of the socket read that delivered the task; zero means
-	// unknown. The engine uses it to share file checks: a check made for this task happens after all tasks
-	// with the same or a lower Arrival were received.
+	// Arrival is the sequence number of the socket read that delivered the task, or zero if unknown. [Serve]
+	// sets it.
+	//
+	// After a task arrives, the SQL engine checks whether the database files were replaced. Tasks with the same
+	// or a lower Arrival had already arrived by then, so they can reuse the result of that check.
 	Arrival uint64
 }
 

@@ -1,16 +1,16 @@
-// Package worker manages the child process that runs SQL for a node. It starts the process on demand and
-// can kill it at any time. The process runs package engine.
+// Package worker manages the child process that runs SQL for a node. It starts the process on demand and can
+// kill it at any time. The process runs package engine.
 //
 //	node ── Worker ── frames over a socket pair ──▶ lsnode sql-worker: Serve ── Handler
 //
-// All calls share the socket, and frames that are ready together are sent in one write. A response longer
-// than [MaxChunk] stays in the worker and is transferred as the node's client reads it.
+// All calls share the socket, and frames that are ready together are sent in one write. A response longer than
+// [MaxChunk] stays in the worker and is transferred as the node's client reads it.
 //
 // Invariants:
-//   - At most one process exists at a time. If it exits before responding to a pipeline, the outcome is
-//     unknown and the pipeline is not resent.
-//   - The process never outlives its node. It exits when the socket closes, and the node's guard knows its
-//     process group.
+//   - At most one process exists at a time. If it exits before responding to a pipeline (a list of SQL
+//     requests), the outcome is unknown, and this package does not resend the pipeline.
+//   - The process does not outlive its node. It exits when the socket closes. The node's guard (its watchdog
+//     process) also knows the process group and can kill it.
 package worker
 
 import (
@@ -35,8 +35,8 @@ const (
 	Socket = 3
 	// drainPollInterval is how often Drain checks whether all responses have been read.
 	drainPollInterval = time.Millisecond
-	// idleTimeout is the interval between idle checks. A check kills the process if it has had no request
-	// since the previous one.
+	// idleTimeout is the interval between checks for an idle worker process. A check kills the process if no
+	// call is in flight and no SQL was sent to it since the previous check.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -49,8 +49,10 @@ type Worker struct {
 	Output  io.Writer // receives the process's standard error
 	Started func()    // called each time a process starts
 
-	mu    sync.Mutex
-	child *child // nil if no process is running; guarded by mu
+	mu sync.Mutex
+	// child is the current process, or nil if there is none. After a crash it stays set until the next Run,
+	// Drain or Kill, or an idle check, clears it. It is guarded by mu.
+	child *child
 }
 
 // child is a running worker process and the connection to it.
@@ -62,13 +64,14 @@ type child struct {
 	killed    atomic.Bool // the node has killed the process on purpose
 
 	// These fields are guarded by the Worker's mu.
-	used     bool // a pipeline was sent since idleTimer was last set
+	used     bool // Run has used the process since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
 	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
 }
 
-// ErrUnavailable means that the pipeline was not run. Either no process could be started or reached, the
-// process is being drained, or the callback passed to [Worker.Run] returned false.
+// ErrUnavailable means that the SQL request was not run. It is returned if no process could be started or
+// reached, or if the process is being drained. It is also returned if the context passed to [Worker.Run] was
+// canceled before sending, or its callback returned false.
 var ErrUnavailable = errors.New("this node cannot run SQL")
 
 // ErrKilled means that [Worker.Kill] or [Worker.Drain] killed the process before it responded. Unlike a
@@ -79,16 +82,17 @@ var ErrKilled = errors.New("the SQL worker was stopped because the node's role c
 type Response struct {
 	Head
 	Body []byte
-	// Rows replaces Body if Length is negative or exceeds MaxChunk. The caller must close it. Reading fails once
-	// the context passed to [Worker.Run] is canceled.
+	// Rows replaces Body if Length is negative or exceeds MaxChunk. The caller must close it. Canceling the
+	// context passed to [Worker.Run] interrupts a read that is waiting for data.
 	Rows io.ReadCloser
 }
 
-// Run sends a pipeline to the worker process, starting one if necessary. After any error other than
-// [ErrUnavailable], the pipeline may or may not have taken effect.
+// Run sends a pipeline (an encoded list of SQL requests) to the worker process, starting the process if
+// necessary. After any error other than [ErrUnavailable], the pipeline may or may not have taken effect.
 //
-// Run first calls allowed, while holding the lock that Kill takes, and returns ErrUnavailable if the result
-// is false. To stop all pipelines reliably, the caller makes allowed return false and then calls Kill.
+// Run first calls the allowed callback, while holding the lock that Kill takes, and returns ErrUnavailable if
+// the result is false. To stop all pipelines reliably, the caller makes the callback return false and then
+// calls Kill.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {
@@ -104,12 +108,14 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 	return resp, nil
 }
 
-// admit registers a call with the current process. It does so under w.mu, so that Drain either waits for the
-// call or has already rejected it.
+// admit registers a call with the worker process, starting the process if necessary. It holds w.mu, so that a
+// concurrent Drain either waits for the call or causes it to be rejected.
 func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child, *call, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !allowed() { // The caller has withdrawn permission, so do not restart a process that Kill has stopped.
+	// The caller no longer allows this request, because the node is giving up the primary role. Check this
+	// first, so that the request does not restart a process that Kill has just stopped.
+	if !allowed() {
 		return nil, nil, fmt.Errorf("%w: it is no longer the primary", ErrUnavailable)
 	}
 	l, err := w.ensureRunningLocked()
@@ -167,7 +173,9 @@ func (w *Worker) start() (*child, error) {
 	go func() { // This goroutine reaps the process and closes l.exited, which reapLocked waits for.
 		defer close(l.exited)
 		_ = unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		w.Group(0) // Report the exit before cmd.Wait reaps the process, after which its ID could be reused.
+		// Tell the Group callback that the process has exited, by passing 0. This must precede cmd.Wait, after
+		// which the kernel can reuse the process group ID.
+		w.Group(0)
 		_ = cmd.Wait()
 	}()
 	return l, nil
@@ -188,9 +196,9 @@ func (w *Worker) Forget(ctx context.Context, path string) error {
 	return nil
 }
 
-// Drain rejects new pipelines except those that continue a transaction. It waits until the open transactions
-// have finished and all responses have been read, or until ctx is canceled. It then kills the process and
-// waits for it to exit.
+// Drain stops the worker process gracefully. It rejects new SQL requests except those that continue a
+// transaction. It waits until the open transactions have finished and all responses have been read, or until
+// ctx is canceled. It then kills the process and waits for it to exit. A later Run starts a new process.
 func (w *Worker) Drain(ctx context.Context) {
 	w.mu.Lock()
 	l := w.child
@@ -200,7 +208,8 @@ func (w *Worker) Drain(ctx context.Context) {
 	}
 	l.draining = true
 	w.mu.Unlock()
-	_, _ = l.conn.register(ctx).do(frame{kind: kindDrain}) // The process is killed whatever the result.
+	// Wait for the open transactions to finish. Ignore any error, because the process is killed in either case.
+	_, _ = l.conn.register(ctx).do(frame{kind: kindDrain})
 	w.mu.Lock()
 	l.drained = true
 	w.mu.Unlock()
@@ -234,14 +243,14 @@ func (w *Worker) reapLocked() {
 		return
 	}
 	w.child.idleTimer.Stop()
-	_ = w.child.process.Kill() // it may have exited already
+	_ = w.child.process.Kill() // the process may have exited already
 	<-w.child.exited
 	w.child.conn.close()
 	w.child = nil
 }
 
-// killIfIdle kills l when its idle timer fires, unless it was used since the timer was set or a call is in
-// flight.
+// killIfIdle runs when the idle timer of the process l fires. If the process was used since the timer was set,
+// or a call is in flight, it restarts the timer. Otherwise it kills the process.
 func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -123,8 +123,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// Drain waits for an open transaction until its context expires, and then releases the write lock. Run
-// returns ErrUnavailable if its allowed callback reports false.
+// Drain waits for an open transaction until its context expires, and then kills the worker, which releases the
+// write lock. Run returns ErrUnavailable if its allowed callback reports false.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
