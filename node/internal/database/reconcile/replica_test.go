@@ -1,7 +1,8 @@
 package reconcile
 
-// alone reports whether no other running node has a usable replica. A replica is usable if its node's log
-// is on the timeline and can bring it up to date.
+// alone reports whether the running nodes other than n all lack a usable replica. A node's replica is usable if
+// that node's own log can bring the replica up to date. All entries of that log must also be in the cluster's
+// history.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
@@ -15,8 +16,8 @@ func (w *world) alone(n *node) bool {
 	return true
 }
 
-// source returns the most advanced node that n can copy a full replica from, or nil. That node must have
-// every commit in n's log that is on the timeline.
+// source returns the running node with the newest log from which n can copy a full replica, or nil. The source
+// must not lag behind n: it must have each of n's logged commits that is in the cluster's history.
 func (w *world) source(n *node) (best *node) {
 	for _, s := range w.nodes {
 		if s == n || !s.up || s.open == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
@@ -34,8 +35,8 @@ func (w *world) source(n *node) (best *node) {
 	return best
 }
 
-// seedPosition returns the log entry at which n can get a full replica, from another node or else from the
-// archive. It returns 0 if there is no source.
+// seedPosition returns the log entry whose database content n would receive if it copied a full replica now.
+// The copy comes from another node, or else from the archive. The result is 0 if neither can supply a copy.
 func (w *world) seedPosition(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
@@ -62,12 +63,13 @@ func (w *world) fetch(n *node) {
 	n.atPath, n.open, n.repairedTo = pair{made, none}, nothing, from
 }
 
-// repair brings the file to the end of the log, or to another node's state. A file with a different page
-// size is fetched again.
+// repair restores n's database file from n's own log if that log has all the needed pages. Otherwise it copies
+// pages from another node or the archive. A file with the wrong page size is replaced with a new replica.
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			// A power loss left the replica ahead of its log. The repair may discard these extra commits.
+			// A power loss left the replica with commits that its log no longer has. The repair overwrites
+			// those commits, so exempt them from the check for lost commits.
 			w.states[s].excused = true
 		}
 	}
@@ -97,12 +99,15 @@ func (w *world) apply(n *node, to, from content) {
 	w.markHealed(n)
 	mask := differing(from, to)
 	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
-		mask |= 1 // The first commit in a replica's WAL must include page 0, which has the fence mark.
+		// The first commit in a replica's WAL must include the header page (page 0 in this model). That page
+		// has the flag that makes the file read-only.
+		mask |= 1
 	}
 	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
 }
 
-// capture logs the difference between the end of the log and content c.
+// capture appends one entry to n's log. The entry holds the pages in which c, the file's current content,
+// differs from the last logged state.
 func (w *world) capture(n *node, c content) {
 	end := w.end(n)
 	was, is := w.byContent[end], w.byContent[c]
@@ -110,7 +115,9 @@ func (w *world) capture(n *node, c content) {
 	e := w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: w.entries[n.log.end].txid + 1, mask: differing(end, c), after: c, place: at})
 	if !w.descendsFrom(is, was) {
 		if n.unproven && n.unnoticedChange {
-			w.counts.gap++ // lsnode cannot detect that this file is not the cluster's. That is a documented limitation.
+			// An operator has swapped the file in a way that lsnode cannot detect. That is a documented
+			// limitation, so end the simulation without a violation.
+			w.counts.gap++
 			w.over = true
 			return
 		}
@@ -138,7 +145,9 @@ func (w *world) proceed(n *node, o Observation) {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
 	case n.role == candidate && !w.isAncestor(n.log.end, w.target):
-		w.tries = 3 // The candidate's log does not lead to the entry that it must reach, so end its candidacy now.
+		// The candidate must catch up to w.target, but its log is not a prefix of the history up to that entry.
+		// Use up its retries, so that stuck ends the candidacy now.
+		w.tries = 3
 		w.stuck(n)
 	case n.role == candidate:
 		w.follow(n, w.target)
@@ -152,7 +161,8 @@ func (w *world) proceed(n *node, o Observation) {
 	}
 }
 
-// follow pulls the next entry towards goal, or repairs from another node if no log can supply it.
+// follow moves n one log entry closer to the entry given as goal. If no other node's log can supply the next
+// entry, follow repairs n's file from another node or the archive instead.
 func (w *world) follow(n *node, goal int32) {
 	if w.pull(n, goal) {
 		return
@@ -161,7 +171,8 @@ func (w *world) follow(n *node, goal int32) {
 	w.copyFrom(n, c)
 }
 
-// pull appends the next entry towards goal to the node's log, and reports whether any node could supply it.
+// pull extends n's log by one entry on the way to the entry given as goal, and reports whether it did. The new
+// entry must come from the log of another running node.
 func (w *world) pull(n *node, goal int32) bool {
 	if n.log.end == 0 || n.log.end == goal || !w.isAncestor(n.log.end, goal) {
 		return false

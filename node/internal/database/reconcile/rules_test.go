@@ -1,18 +1,32 @@
 package reconcile
 
-// rules has one switch for each safety or convenience rule that lsnode follows when it reconciles a file.
-// Setting a field disables that rule in the model, so that tests can show that the rule is needed.
+// rules has switches for the safety and convenience rules that lsnode follows when it reconciles a database
+// file with its log. Setting a field disables one rule in the model, so that a test can show what goes wrong
+// without it.
 type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	// Each of these fields disables one of the checks that a node makes when it inspects its file.
+	// Each of these fields disables one check that a node makes when it inspects its database file:
+	//   - anySalt: the WAL's salt matches the salt recorded in the log.
+	//   - anyFrame: the last logged WAL frame still has its recorded checksum.
+	//   - notBelow: the pages that are already logged are unchanged in the file.
+	//   - markInWAL: the read-only flag is set in the main file as well as in the WAL.
+	//   - keepWAL: the WAL belongs to this file, and not to an earlier file at the same path.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
-	// Each of these fields disables one of the precautions that a node takes when it fences, closes or repairs
-	// its file.
+	// Each of these fields makes a node do something unsafe:
+	//   - dropNameless: close a deleted or replaced database file without saving it in quarantine.
+	//   - bareWAL: omit the header page from the first commit in a replica's WAL.
+	//   - trustDead: assume that another node can supply a replica, even if no running node can.
+	//   - staleWAL: leave the WAL of a replaced file next to the new file.
+	//   - closeAny: make a file read-only without first recording that applications may have written to it.
+	//   - repairOpen: repair the primary's file while applications can write to it.
+	//   - markInWALAlone: set the read-only flag only in the WAL, and not in the main file.
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool
 
-	noRevoke bool // If the fence mark cannot be committed, give up instead of making the wal-index unusable.
+	// noRevoke disables the last resort for stopping writers. If a node cannot commit the database's read-only
+	// flag, it normally locks all clients out by invalidating SQLite's wal-index.
+	noRevoke bool
 }
 
 // weakenObservation alters an observation to hide what the disabled rules would have detected.

@@ -5,15 +5,17 @@ import (
 	"testing"
 )
 
-// sole models a single voter: a file that is never fenced, and the content at the end of its log.
+// sole models a cluster with only one voter, whose database always stays writable. It holds the pages of the
+// database file, and the pages as the node last logged them.
 type sole struct {
 	file, log content
 	before    []content // Every state that the log has had. The simulation picks old backups from these.
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
-	committed uint8 // bit set of pages changed by uncaptured commits
-	built     bool  // a commit has modified a corrupt page
-	replaced  bool  // another file is at the path
+	committed uint8 // bit set of pages changed by commits that are not logged yet
+	// built is set once an application has built on corrupt data, by committing a change to a corrupt page.
+	built    bool
+	replaced bool // the file was replaced with an old backup or another database
 }
 
 func (s *sole) image() int32 { s.images++; return s.images }
@@ -41,7 +43,9 @@ func (s *sole) happen(c chooser) {
 	}
 }
 
-// capture observes the file, asks DecidePrimary, and updates the log accordingly.
+// capture simulates the primary checking its database file for changes, and returns the action that
+// DecidePrimary chooses. For Capture it logs all pages. For ReportDamage it logs only the pages that commits
+// changed.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -67,8 +71,9 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A single voter's file is authoritative, even if it is an older copy. Pages that changed without a commit
-// are not captured, so that the archive retains the good ones.
+// A cluster's only voter never steps down, and accepts its file as the database even if the file was replaced
+// with an older copy. When the node reports disk corruption, it does not log the corrupt pages, so the archive
+// retains their intact versions.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

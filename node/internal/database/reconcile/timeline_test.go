@@ -1,7 +1,7 @@
 package reconcile
 
-// The model assumes that elections, leases and the timeline are correct. The cluster's own simulation tests
-// those.
+// The model assumes that elections, leases and the sequence of epochs are correct. The cluster's own simulation
+// tests those.
 
 // entry is a logged transaction. Each entry links to its predecessor, so the entries of all nodes form a
 // tree, and one node's log is a path in that tree.
@@ -17,10 +17,12 @@ type entry struct {
 // walPosition is the point in a WAL at which a logged transaction ends.
 type walPosition struct {
 	salt  int32
-	count int   // number of commits in the WAL up to this position
-	id    int32 // ID of the last commit up to this position; the ID models the WAL checksum
-	file  int
-	boot  int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
+	count int // number of commits in the WAL up to this position
+	// id is the unique ID of the last commit up to this position. It stands in for the running checksum of a
+	// real WAL, which also identifies that commit.
+	id   int32
+	file int
+	boot int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
 }
 
 type logFile struct{ begin, end, synced int32 }
@@ -40,8 +42,8 @@ func (w *world) isAncestor(e, to int32) bool {
 	return e != 0 && e == to
 }
 
-// onTimeline reports whether a log entry is part of the cluster's history: every later term must start from
-// it or from one of its descendants.
+// onTimeline reports whether log entry e is part of the cluster's history, which means that no failover has
+// discarded it. Every later epoch must start from e or from an entry that builds on e.
 func (w *world) onTimeline(e int32) bool {
 	for _, t := range w.terms {
 		if t.epoch > w.entries[e].epoch && !w.isAncestor(e, t.start) {
@@ -51,7 +53,7 @@ func (w *world) onTimeline(e int32) bool {
 	return true
 }
 
-// cutOf returns the last entry of a log that is on the timeline, or 0 if there is none.
+// cutOf returns the newest entry in log l that no failover has discarded, or 0 if there is none.
 func (w *world) cutOf(l logFile) int32 {
 	e := l.end
 	for e != 0 && !w.onTimeline(e) {
@@ -68,7 +70,8 @@ func (w *world) inLog(l logFile, e int32) bool {
 	return e != 0 && l.end != 0 && w.isAncestor(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
-// next returns the log entry that follows e on the way to the second entry.
+// next returns the log entry that directly follows e in the history of a later entry, which is given as the
+// second argument.
 func (w *world) next(e, to int32) int32 {
 	for to != 0 && w.entries[to].parent != e {
 		to = w.entries[to].parent
@@ -82,8 +85,8 @@ func (w *world) further(a, b int32) bool {
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid
 }
 
-// compare classifies content c against a log, and reports whether the log has all the pages in which c
-// differs from its end.
+// compare classifies database content c against the last state in a log. It also reports whether the log alone
+// can repair c, by supplying every page that differs from that state.
 func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {

@@ -18,15 +18,17 @@ type world struct {
 	wals      []walFile
 	states    []state
 	byContent map[content]int32
-	counters  map[int32]int32 // Maps each version of page 0 to the SQLite change counter in its header.
-	images    int32
-	serial    int32
+	// counters maps each version of the database's header page (page 0 in this model) to the SQLite change
+	// counter stored in it.
+	counters map[int32]int32
+	images   int32
+	serial   int32
 
 	entries  []entry
 	terms    []term
 	epoch    int32
 	synced   int32 // newest log entry that is confirmed to be on disk on a quorum
-	archived int32 // last archived entry
+	archived int32 // newest log entry that the archive has, or 0
 
 	nodes        [3]*node
 	primary      int
@@ -38,8 +40,8 @@ type world struct {
 	found        []bool
 
 	violation string
-	// Set to end the simulation early, when a node has captured a replaced file without any way to detect the
-	// replacement. That is a documented limitation, not a violation.
+	// over ends the simulation early. It is set when a primary replicates a file that an operator swapped in,
+	// because lsnode could not detect the swap. That case is a documented limitation, not a violation.
 	over       bool
 	lastTraced [3]string
 	counts     counts
@@ -50,11 +52,18 @@ type world struct {
 type counts struct {
 	schedules, steps, events, terms, synced, captured, kept int
 
-	// Simulations in which no node could rebuild the database, so that an operator would have to choose a file.
-	lost     int
-	gap      int // Times that a primary captured a replaced file because it could not detect the replacement.
-	off      int // commits that are not in the cluster's final history
-	needless int // quarantine entries whose content the cluster also has
+	// lost is the number of simulations after which no node could rebuild the database. An operator would then
+	// have to choose which node's file to continue with.
+	lost int
+	// gap counts how often a simulation hit a known gap in lsnode's checks: a primary replicated a file that an
+	// operator had swapped in undetectably.
+	gap int
+	// off counts acknowledged commits that are missing from the cluster's final database, apart from those that
+	// the model allows to be lost.
+	off int
+	// needless counts the copies that were quarantined unnecessarily, because the cluster's final database has
+	// all their commits.
+	needless int
 }
 
 func (c *counts) add(d counts) {
@@ -125,7 +134,8 @@ func (w *world) begin() {
 	}
 }
 
-// turnOf runs one step of a node and checks the invariants.
+// turnOf starts an election if one is needed, runs one step of node n, and checks the invariants. A witness or
+// a stopped node takes no step.
 func (w *world) turnOf(n *node) {
 	w.elect()
 	if !n.up || n.witness {
@@ -148,7 +158,9 @@ func (w *world) happen(e, id int) {
 		w.tracef("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
-	w.checkCommits(true) // Commits that the event destroyed, or created but never stored, are allowed to be lost.
+	// An external event, such as a disk fault or an operator's mistake, can destroy commits. That is not
+	// lsnode's fault, so pass true to exempt the commits that are missing now.
+	w.checkCommits(true)
 }
 
 // intactCount returns the number of nodes with an intact database.
@@ -161,7 +173,7 @@ func (w *world) intactCount() (count int) {
 	return count
 }
 
-// intact reports whether a node's own file and log are enough to rebuild the database as of the end of that
+// intact reports whether node n can rebuild its last logged state without help, from its own database file and
 // log.
 func (w *world) intact(n *node) bool {
 	if n.witness || n.dead || n.atPath.file < 0 || n.secondStep != nil || n.log.end == 0 {
@@ -179,8 +191,8 @@ func (w *world) intact(n *node) bool {
 	return is == AtLogEnd || suffices || !f.foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)])
 }
 
-// reaches reports whether a node can bring its file to the goal entry from logs alone: first with its own
-// log, and then with the logs of any nodes.
+// reaches reports whether replaying logs is enough to bring n's database file up to the log entry given as
+// goal. The replay uses n's own log first, and then the logs of any nodes.
 func (w *world) reaches(n *node, goal int32) bool {
 	if n.atPath.file < 0 || n.log.end == 0 || w.files[n.atPath.file].garbage || w.files[n.atPath.file].foreign {
 		return false

@@ -13,9 +13,9 @@ import (
 	"time"
 )
 
-// threeWayDiff creates a database with the SQL in before, and lets two copies diverge: lost runs on the
-// quarantined copy, and later on the current database. It compares them and returns the current database's
-// path, the generated SQL and the report.
+// threeWayDiff compares two databases that have diverged. Its three SQL arguments, in order, create the common
+// state, change the quarantined copy, and change the current database. It returns the current database's path,
+// the generated SQL and the report.
 func threeWayDiff(t *testing.T, before, lost, later string) (now, sql string, report Report) {
 	t.Helper()
 	kept, now := pair(t, before, lost, later)
@@ -118,7 +118,8 @@ func TestLostComesBack(t *testing.T) {
 	}
 }
 
-// A row that both sides changed is reported as a comment with both versions.
+// A row that was changed in both the quarantined copy and the current database is reported as an SQL comment
+// that shows both versions.
 func TestConflictIsTold(t *testing.T) {
 	t.Parallel()
 	_, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')", "UPDATE t SET v='lost'", "UPDATE t SET v='later'")
@@ -148,7 +149,8 @@ func TestUnknownBranchPointOnlyAdds(t *testing.T) {
 	}
 }
 
-// The SQL does not touch a row that changed after the SQL was generated.
+// The generated UPDATE and DELETE statements do nothing if the values that they would replace have changed
+// since the SQL was generated.
 func TestChangedMeanwhile(t *testing.T) {
 	t.Parallel()
 	now, sql, _ := threeWayDiff(t, "CREATE TABLE t(id PRIMARY KEY, v); INSERT INTO t VALUES(1,'a'),(2,'b')", "UPDATE t SET v='lost' WHERE id=1; DELETE FROM t WHERE id=2", "")
@@ -179,7 +181,7 @@ func edits(r *rand.Rand, who string, n int) string {
 	return b.String() + "COMMIT"
 }
 
-// rowsOf returns all rows by table and key.
+// rowsOf returns the rows of the tables ids, names and pairs, indexed by table name and key.
 func rowsOf(t *testing.T, path string) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -192,8 +194,9 @@ func rowsOf(t *testing.T, path string) map[string]string {
 	return all
 }
 
-// After random edits on both sides, the SQL undoes no later commit, and every lost change is either
-// restored or counted as a conflict.
+// The SQL that Compare generates preserves the cluster's changes, and each quarantined change is either
+// restored or counted as a conflict. The test makes random edits to both the quarantined copy and the cluster's
+// database.
 func TestRandomEdits(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())

@@ -13,12 +13,12 @@ import (
 type Options struct {
 	Limit int  // Maximum number of statements per table, and separately of comments about conflicting rows. The default is 100.
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Branch creates a new database file at path, with the content at the branch point (the last state that
-	// both sides shared). Its first argument is the path of a writable copy of the current database, from
-	// which it may take pages.
+	// Branch reconstructs the branch point: the last state that the quarantined copy and the current database
+	// shared. It must write that state to a new database file, named by the path argument. It may take pages
+	// from the file named by the now argument, which is a writable copy of the current database.
 	//
-	// If Branch returns false, the branch point is unknown, and the generated SQL only inserts rows. If Branch
-	// is nil, the current database serves as the branch point.
+	// If Branch returns false, the branch point is unknown, and the generated SQL does not update or delete
+	// rows. If Branch is nil, the current database serves as the branch point.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -27,21 +27,26 @@ type Options struct {
 
 // Report summarizes the result of a comparison.
 type Report struct {
-	Schema   int     // number of schema objects that differ
+	// Schema is the number of schema objects that differ, not counting those that only the cluster is known to
+	// have changed.
+	Schema   int
 	Tables   []Table // tables that have differing rows or could not be compared
 	Compared int     // number of tables that Compare tried to compare, including those that failed
 }
 
-// Table counts the rows of one table that differ between the quarantined copy and the current database. If
-// the last state that both shared is known, rows that only the cluster changed are not counted.
+// Table counts the rows of one table that differ between the quarantined copy and the cluster's current
+// database. If the two databases' common ancestor is known, Table counts only rows that were changed in the
+// quarantined copy.
 type Table struct {
 	Name    string
 	Kept    int64 // rows only in the quarantined copy
 	Now     int64 // rows only in the current database
 	Changed int64
 	LeftOut int64 // differing rows omitted because of Options.Limit
-	// Differing rows that get no statement because they conflict with the current database. If the table's last
-	// shared state is unknown, it counts only rows whose statement had to be skipped.
+	// Conflicts counts the quarantined row changes that cannot be reapplied because they conflict with the
+	// current database. Without a common ancestor of the table, conflicting edits cannot be recognized.
+	// Conflicts then counts only the generated statements that were discarded, for example for violating a
+	// constraint.
 	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
@@ -49,13 +54,13 @@ type Table struct {
 // Equal reports whether the comparison was complete and found no differences.
 func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 
-// Compare writes the differences between two databases to out. The argument kept is the path of the
-// quarantined copy, which must not change, and now is the path of the current database. The package comment
-// describes the output.
+// Compare writes the differences between two databases to out. It takes the path of the quarantined copy (kept)
+// and the path of the current database (now). The quarantined copy must not change during the call. The package
+// comment describes the output.
 //
-// A table that cannot be compared is listed in the report and does not affect the others. Compare returns
-// an error if a database cannot be read or copied, Options.Branch fails, the trial run of the statements
-// cannot be completed, out cannot be written, or ctx is done.
+// A table that cannot be compared is listed in the report and does not affect the others. Compare returns an
+// error if a database cannot be read or copied, Options.Branch fails, the trial run of the statements cannot be
+// completed, out cannot be written, or ctx is done.
 func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
 	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
@@ -95,23 +100,28 @@ func Compare(ctx context.Context, kept, now string, out Out, o Options) (report 
 
 // comparison is one run of [Compare].
 type comparison struct {
-	// The three compared databases: the quarantined copy (kept), the last state that both sides shared
-	// (branch), and the current database (now). If the shared state is unavailable, branch == now.
+	// The three compared databases: the quarantined copy (kept), the cluster's current database (now), and
+	// their last common state (branch). If that state is unavailable, branch == now.
 	kept, branch, now *side
 	out               Out
 	limit             int
-	branchUnknown     bool // Options.Branch could not reconstruct the last state that both sides shared.
+	// branchUnknown is set if Options.Branch could not reconstruct the last common state of the quarantined
+	// copy and the current database.
+	branchUnknown bool
 
-	schema            int
-	compared          int
-	tables            []*Table
-	notes             []string // comments about differences that no statement resolves
-	steps             []*step
-	taken             map[reference]bool // Quarantined rows whose key belongs to a different row in the current database.
-	suspendedTriggers []object           // triggers that the SQL drops and recreates
+	schema   int
+	compared int
+	tables   []*Table
+	notes    []string // comments about differences that no statement resolves
+	steps    []*step
+	// taken holds the keys that a restored row must not reference through a foreign key. Either the current
+	// database uses the key for an unrelated row, or the insert of the key's own row was skipped.
+	taken             map[reference]bool
+	suspendedTriggers []object // triggers that the SQL drops and recreates
 }
 
-// read opens the three databases and compares their schemas and rows.
+// read compares the schemas and rows of three database files: the quarantined copy (kept), the current database
+// (now), and their last common state (branch).
 func (c *comparison) read(ctx context.Context, kept, branch, now string) (err error) {
 	if c.kept, err = openSide(ctx, kept, true); err != nil {
 		return err
@@ -156,7 +166,7 @@ func (c *comparison) compareTable(ctx context.Context, name string) error {
 	return nil
 }
 
-// note adds a comment to the output.
+// note adds an SQL comment to the output.
 func (c *comparison) note(format string, args ...any) {
 	c.notes = append(c.notes, fmt.Sprintf(format, args...))
 }

@@ -67,8 +67,8 @@ INSERT INTO taken VALUES('r','s',x'00ff');
 INSERT INTO types VALUES(1),('1'),(1.0),(x'31'),(NULL),(''),(x''),('it''s'),(char(0,27,10)||'é');
 INSERT INTO counted(at,yes) VALUES('2026-01-01 00:00:00',1);`
 
-// For every kind of table, the statements make the database equal to the quarantined copy, and SQL inside
-// values or comments is never executed.
+// The SQL that Compare generates makes the current database's rows equal to those of the quarantined copy, for
+// many kinds of table. SQL text inside values or comments is not executed.
 func TestStatementsMakeTheKeptCopy(t *testing.T) {
 	kept, now := pair(t, kinds, `
 UPDATE rows SET b='kept' WHERE a=1; INSERT INTO rows VALUES(4,'only kept');
@@ -111,7 +111,8 @@ func TestEqualDatabases(t *testing.T) {
 	}
 }
 
-// A different text encoding does not count as a difference, and rows beyond the limit are counted.
+// Differing rows beyond Options.Limit get no statement, and are counted in Table.LeftOut. The two databases use
+// different text encodings, which must not count as a difference.
 func TestLimitCountsTheRest(t *testing.T) {
 	dir := t.TempDir()
 	kept, now := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")
@@ -128,7 +129,8 @@ func TestLimitCountsTheRest(t *testing.T) {
 	}
 }
 
-// If one side has added a column, the schema difference is reported and the common columns are compared.
+// If one of the two databases has an additional column, the schema difference is reported and the common
+// columns are compared.
 func TestColumnsDiffer(t *testing.T) {
 	kept, now := pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, a); INSERT INTO t VALUES(1,'x'),(2,'y')",
 		"UPDATE t SET a='kept' WHERE id=2", "ALTER TABLE t ADD COLUMN b DEFAULT 5")

@@ -1,27 +1,30 @@
-// Package sqldiff expresses the commits in a quarantined database as SQL that reapplies them to the
-// cluster's database, so that an operator can review and recover them. It is a three-way comparison:
+// Package sqldiff expresses the commits in a quarantined database as SQL that reapplies them to the cluster's
+// database. A quarantined database is a copy that holds commits that a failover left behind. With the SQL, an
+// operator can review and recover those commits. The package compares three states, of which the branch point
+// is the last one that the copy and the cluster shared:
 //
-//	branch point ──┬──▶ quarantined copy    lost inserts, updates and deletes
+//	branch point ──┬──▶ quarantined copy    inserts, updates and deletes to recover
 //	               └──▶ current database    row unchanged since: emit a statement
 //	                                        row changed too: emit both versions as a comment
 //
-// The SQL therefore never undoes a later commit of the cluster. If the branch point is unknown, a change
-// cannot be attributed to either side, so only rows missing from the current database are inserted and all
-// other differences become comments. A caller may also treat the current database as the branch point; the
-// statements then bring its rows in line with the quarantined copy. In the code, a row's three versions are
-// called was, kept and now.
+// The statements therefore do not target rows that the cluster changed later. If the branch point is unknown, a
+// change cannot be attributed to the copy or to the cluster. The SQL then inserts the rows that the current
+// database lacks, and other differing rows become comments. A caller may also treat the current database as the
+// branch point; the statements then bring its rows in line with the quarantined copy. In the code, a row's
+// three versions are called was (branch point), kept (quarantined copy) and now (current database).
 //
-// The SQL is one transaction for the sqlite3 shell or any other client, and has been tested on a copy of
-// the database. A statement that violates a constraint there becomes a comment, as does a row that
-// references a lost row whose key now belongs to another row. Deletes come first, to free unique values.
-// Triggers are dropped for the duration, because their effects are already among the rows; the exception is
-// triggers that maintain a virtual table such as a full-text index. Updates and deletes match on the old
-// values, so they do nothing if the row has changed in the meantime.
+// The SQL is one transaction for the sqlite3 shell or any other client. The package first tries the SQL on a
+// copy of the current database, and turns a statement that violates a constraint into a comment. A statement
+// also becomes a comment if its foreign key would point to the wrong row, because the cluster has reused the
+// parent's key. Deletes run before updates and inserts, to free unique values. Triggers are dropped for the
+// duration, because their effects are already among the rows. Triggers that maintain a virtual table, such as a
+// full-text index, stay active. Updates and deletes match on the old values that they replace, so they do
+// nothing if those values have changed in the meantime.
 //
-// Rows are matched by the declared primary key, or by rowid if there is no key or it does not identify
-// rows. Values are compared by storage class and content. The comparison skips generated columns, virtual
-// tables and their shadow tables, and sqlite_sequence, which SQLite maintains itself.
+// Rows are matched by the declared primary key, or by rowid if there is no key or it does not identify rows.
+// Values are compared by storage class and content. The comparison skips generated columns, virtual tables and
+// their shadow tables, and SQLite's internal tables, such as sqlite_sequence.
 //
-// The inputs are opened read-only, and the current database is first copied in one read transaction. Memory
-// use is proportional to the output, which is limited per table. Omitted rows are counted.
+// The inputs are opened read-only, and the current database is first copied in one read transaction. The output
+// is built in memory and is limited per table. Omitted rows are counted.
 package sqldiff

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Lost commits are recovered in a database that uses FTS5 and math functions.
+// The generated SQL reapplies quarantined commits in a database that uses FTS5 and math functions.
 func TestSearchAndMathFunctions(t *testing.T) {
 	t.Parallel()
 	now, sql, report := threeWayDiff(t, `
@@ -30,7 +30,8 @@ func TestSearchAndMathFunctions(t *testing.T) {
 	}
 }
 
-// A lost FTS5 table is recreated even if its tokenizer exists only in the application.
+// The generated SQL creates an FTS5 table that only the quarantined copy has, even if the table's tokenizer
+// exists only in the application.
 func TestApplicationTokenizer(t *testing.T) {
 	t.Parallel()
 	const create = "CREATE VIRTUAL TABLE f USING fts5(v, tokenize=own)"

@@ -36,11 +36,13 @@ func (o Out) Comment(format string, args ...any) {
 	}
 }
 
-// statement writes a statement without escaping it. The caller must have checked it with safeToPrint.
+// statement writes an SQL statement without escaping it. The statement must not contain terminal control
+// characters; see safeToPrint.
 func (o Out) statement(sql string) { _, _ = o.w.WriteString(closeTrailingComment(sql) + ";\n") }
 
-// safeToPrint reports whether a statement is valid UTF-8 without terminal control characters. Literals are
-// always safe, but names and schema definitions may not be.
+// safeToPrint reports whether a statement is valid UTF-8 without terminal control characters, apart from tabs
+// and line breaks. The literals that this package generates are always safe, but names and schema definitions
+// may not be.
 func safeToPrint(sql string) bool {
 	return utf8.ValidString(sql) && !strings.ContainsFunc(strings.ReplaceAll(sql, "\r\n", "\n"), movesCursor)
 }
@@ -50,7 +52,7 @@ func movesCursor(r rune) bool {
 		r == '\u2029'
 }
 
-// printable strips the line ending and replaces terminal control characters with spaces.
+// printable strips the line ending and replaces terminal control characters, except tabs, with spaces.
 func printable(line string) string {
 	return strings.Map(func(r rune) rune {
 		if movesCursor(r) {

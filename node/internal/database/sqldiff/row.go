@@ -6,12 +6,15 @@ import (
 	"strings"
 )
 
-// decide emits a statement or a comment for a row that the quarantined commits changed. It receives the
-// row's versions in the quarantined copy (kept), at the branch point (was) and in the current database
-// (now). A version is nil if the row does not exist there.
+// decide handles one row that was changed in the quarantined copy. It generates a statement that reapplies the
+// change, or a comment if the change conflicts with the current database. It generates nothing if the current
+// database already has the change.
+//
+// The arguments are the row's versions in the quarantined copy (kept), in the current database (now), and in
+// their last common state (was). A version is nil if the row does not exist there.
 func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
-		return // both sides made the same change
+		return // the current database already has the same change
 	}
 	f := t.stats
 	switch {
@@ -103,7 +106,7 @@ func (t *tableDiff) row(key []any) reference {
 	return reference{folded(t.stats.Name), literal(key[0])}
 }
 
-// parents returns the rows that row references through foreign keys.
+// parents returns the rows that the given row references through single-column foreign keys.
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
 		if parent := t.foreignKeys[folded(c)]; parent != "" && row != nil && row[i] != nil {
@@ -136,8 +139,9 @@ func (t *tableDiff) delete(key, was []any) string {
 		t.where(key, t.unchangedConditions(was, func(int) bool { return true })...))
 }
 
-// insert returns an INSERT statement for row. If the table is matched by implicit rowid and key is not nil,
-// the statement also sets the rowid, to preserve the row's identity.
+// insert returns an INSERT statement for the given row. If the table's rows are identified by rowid instead of
+// a primary key, a non-nil key holds the row's rowid. The statement then sets that rowid too, to preserve the
+// row's identity.
 func (t *tableDiff) insert(key, row []any) string {
 	columns, values := quoted(t.columns), slices.Clone(row)
 	if t.implicitRowid && key != nil {
@@ -160,10 +164,11 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	return joinExprs(append(tests, more...), " AND ")
 }
 
-// unchangedConditions returns SQL conditions that are true while the row still has its old values. There is
-// one for each non-key column for which the callback returns true. Floats that SQLite may not parse back
-// exactly are skipped. The conditions use each column's collation, so they can miss a change of letter case,
-// for example.
+// unchangedConditions returns SQL conditions that check that a row still has its old values, which the was
+// argument holds. The callback selects the columns to check, by index.
+//
+// Key columns are skipped, and so are floats that SQLite may not parse back exactly. Each condition uses its
+// column's collation, so it can miss a change, such as one of letter case.
 func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })

@@ -35,14 +35,17 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas generates CREATE statements for new objects that exist only in the quarantined copy, and
-// comments for other schema differences. It ignores changes that only the cluster made.
+// compareSchemas compares the schema of the quarantined copy (saved after a failover) with that of the
+// cluster's current database. It generates a CREATE statement for each object that is new in the copy and
+// missing from the current database. Other differences become SQL comments. If the two databases' common
+// ancestor is known, differences that the cluster alone caused are ignored.
 func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// The definition is the same in both databases, or only the cluster changed it.
+		// There is nothing to recover: the quarantined copy's definition equals the current one, or is
+		// unchanged since the two databases diverged.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
@@ -85,11 +88,11 @@ func (c *comparison) tableNames() (names []string) {
 	return names
 }
 
-// selectSuspendedTriggers selects the triggers on the tables that the generated SQL modifies. The SQL drops
-// and recreates them, so that they do not fire.
+// selectSuspendedTriggers selects the triggers on the tables that the generated SQL modifies. The SQL drops and
+// recreates them, so that they do not fire.
 //
-// A trigger that mentions a virtual table stays active, because it is the only thing that updates that table.
-// A trigger whose definition is not safe to print also stays active.
+// A trigger that mentions a virtual table stays active, because the generated SQL does not update virtual
+// tables itself. A trigger whose definition is not safe to print to a terminal also stays active.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

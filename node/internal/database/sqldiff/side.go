@@ -53,8 +53,8 @@ func (s *side) close() error {
 	return errors.Join(err, s.db.Close())
 }
 
-// scan runs a query. For each row, it stores the values through the given pointers and calls onRow. The
-// argument what describes the rows in error messages.
+// scan runs a query. For each row, it stores the values through the given pointers and calls onRow. The "what"
+// argument describes the rows in error messages.
 func (s *side) scan(ctx context.Context, what string, into []any, onRow func(), query string, args ...any) error {
 	rows, err := s.conn.QueryContext(ctx, query, args...)
 	if err != nil {

@@ -34,9 +34,10 @@ type step struct {
 	parents  []reference // rows that the written row references through foreign keys
 }
 
-// dropMisdirectedChildren replaces a statement with a comment if it would attach a row to the wrong parent.
-// That happens if the row has a foreign key to a quarantined row whose key now belongs to a different row in
-// the current database. Rows that reference a skipped row are skipped too.
+// dropMisdirectedChildren replaces a statement with a comment if the statement would attach a row to the wrong
+// parent. For example, the quarantined copy and the current database may each have added a different parent row
+// under the same key. A restored child's foreign key would then point to the current database's row. If a
+// child's insert is skipped, the statements for its own children are skipped too.
 func (c *comparison) dropMisdirectedChildren() {
 	for before := -1; before != len(c.steps); {
 		before = len(c.steps)
@@ -131,10 +132,11 @@ func (c *comparison) mayHaveForeignKeys() bool {
 	return slices.ContainsFunc(c.now.schema, func(o object) bool { return strings.Contains(folded(o.sql), "references") })
 }
 
-// runPhase runs SQL statements that may be reordered, and returns the successful ones in execution order.
-// It retries failed statements after the others, which may have freed a unique value. When none succeeds
-// any more, it tries to replace the remaining updates with deletes and inserts (see swap). If that fails
-// too, it turns the remaining statements into comments.
+// runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
+//
+// A statement can violate a UNIQUE constraint until another statement changes the conflicting row. So runPhase
+// retries the failed statements for as long as some of them succeed. If the rest are all updates, it tries
+// deleting and reinserting their rows instead. Statements that still fail become SQL comments.
 func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step
@@ -171,9 +173,12 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 	}
 }
 
-// do executes one generated statement, and then its fallback if necessary. If the database rejects the
-// statement or it is not safe to print, do returns the reason as rejected. A statement that needs a
-// function, collation or module that lsnode lacks is assumed to succeed.
+// do tries one generated statement on a temporary copy of the database. If SQLite rejects the statement and the
+// step has an alternative (s.fallback), do switches the step to that alternative and tries again.
+//
+// The first result says why the step is unusable: SQLite rejected it, or it contains terminal control
+// characters. The second result reports other failures, such as I/O errors. A statement that needs a function,
+// collation or module that lsnode lacks is assumed to succeed.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !safeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil
@@ -197,9 +202,9 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
 
-// swap handles updates that block each other, such as two rows that exchange unique values. It deletes all
-// their rows, reinserts them, and returns those statements. If that fails too, it changes nothing and
-// returns nil.
+// swap handles updates that block each other, as when two rows exchange values in a UNIQUE column. It deletes
+// all the affected rows, reinserts them with their new values, and returns those statements. If any update
+// cannot be replaced in this way, swap changes nothing and returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var reinserts []*step
 	for _, s := range left {
@@ -248,7 +253,8 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	// Disable foreign keys, so that a delete cannot cascade to rows that the cluster committed later.
+	// Disable foreign keys, so that a reapplied delete cannot cascade to child rows that the cluster has added
+	// since the failover.
 	if c.mayHaveForeignKeys() {
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}

@@ -22,15 +22,20 @@ type tableDiff struct {
 	// and reinserted without losing values.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
-	// Set if there is no common earlier state of the table to compare with: that state is unknown, or the table
-	// did not exist in it.
+	// baseUnknown is set if differences in the table cannot be attributed to the quarantined copy or to the
+	// current database. Either their last common state is unknown, or each created the table independently
+	// after that state.
 	baseUnknown bool
-	// Query that looks up a row in the current database. It is nil if the table is missing there. It is also
-	// nil if the current database is compared directly, because there is no separate earlier state.
+	// currentRow looks up a row by key in the current database. It is needed only if the table is compared in
+	// three versions: the quarantined copy, the current database, and their common ancestor. Otherwise it is
+	// nil.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
-	statements  int               // rows that need a statement, including those over the limit
-	comments    int               // rows that need a comment, including those over the limit
+	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
+	statements int
+	// comments counts the differing rows that can only be reported in an SQL comment, including rows omitted
+	// because of Options.Limit.
+	comments int
 }
 
 // sideTable is a table in one of the compared databases.
@@ -113,7 +118,9 @@ func common(a, b []string) (both []string) {
 	return both
 }
 
-// chooseKey selects the declared primary key if it identifies rows on all sides, and otherwise the rowid.
+// chooseKey selects the key by which rows are matched. It uses the declared primary key if that key is the
+// same, and identifies rows, in every compared database. Otherwise it uses the rowid, or fails if there is
+// none.
 func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	rowids, useful := true, len(all[0].primary) > 0
 	for _, of := range all {
@@ -142,7 +149,8 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	return nil
 }
 
-// insertAll emits an insert for every row of a table that exists only in the quarantined copy.
+// insertAll generates inserts for the rows of a table that exists only in the quarantined copy, up to
+// Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -151,7 +159,7 @@ func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	})
 }
 
-// each calls do with the given columns of each row of the table.
+// each calls the do callback for every row of the table, with the values of the given columns.
 func (h sideTable) each(ctx context.Context, columns []string, do func(row []any) error) error {
 	rows, err := h.conn.QueryContext(ctx, selection(h.table, columns))
 	if err != nil {
@@ -170,7 +178,8 @@ func (h sideTable) each(ctx context.Context, columns []string, do func(row []any
 	return rows.Err()
 }
 
-// byRowid compares the quarantined copy with the branch point by merging both in rowid order.
+// byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The kept
+// argument is the version to recover changes from, and the before argument is the baseline.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -237,8 +246,9 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey compares the quarantined copy with the branch point by looking up each side's rows in the other by
-// primary key.
+// byKey finds the rows that differ between two versions of a table, by looking up each version's rows in the
+// other by primary key. The kept argument is the version to recover changes from, and the before argument is
+// the baseline.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -291,8 +301,9 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow compares a row of the quarantined copy with its version at the branch point; either may be
-// nil. If they differ, it looks up the current version and calls decide.
+// compareRow compares a row's version in the quarantined copy (kept) with its baseline version (was). A version
+// is nil if the row does not exist there. If the two differ, compareRow finds the row's current version and
+// decides whether the change can be reapplied.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

@@ -13,9 +13,9 @@ func Wait(ctx context.Context, wait time.Duration) time.Duration {
 	return min(2*wait, MaxDelay)
 }
 
-// Throttle sleeps after a poll, given the poll's duration, or until ctx is canceled. It sleeps nine times
-// as long as the poll took, but at most [MaxThrottle]. Polling then uses about a tenth of the time, and
-// each poll picks up many changes.
+// Throttle pauses a polling loop after a poll of the given duration. It sleeps nine times as long as the poll
+// took, but at most [MaxThrottle], and returns early if ctx is canceled. Unless that limit applies, polling
+// takes about a tenth of the time, and each poll picks up many changes.
 func Throttle(ctx context.Context, took time.Duration) {
 	Wait(ctx, min(9*took, MaxThrottle))
 }

@@ -7,50 +7,65 @@ import (
 	"time"
 )
 
-// Group batches calls to Do into runs. Each run serves all callers that arrived before it started. The zero
-// value is ready to use. It is safe for concurrent use.
+// Group lets concurrent calls to Do share one execution of a slow operation, called a run. Each run serves the
+// callers that arrived since the previous run started. The zero value is ready to use. A Group is safe for
+// concurrent use.
 type Group[T any] struct {
-	// Overlap is how long a run may take before the next one starts without waiting for it. If it is zero, runs
-	// never overlap.
+	// Overlap is how long one execution of the work function may last before the next may start alongside it.
+	// If Overlap is zero, executions never overlap.
 	Overlap time.Duration
-	// If Gather is set, a run starts slightly later, so that callers that call Do in a loop can join it.
-	// Otherwise the callers that were just served miss the next run, and each run serves only about half of all
-	// callers.
+	// Gather briefly delays each execution of the work function, so that callers that call Do in a loop can
+	// rejoin in time. Without the delay, the callers that were just served miss the next execution. They then
+	// split into two groups that take turns, and each execution serves only one group.
 	Gather bool
 
-	mu            sync.Mutex
-	next          *run[T] // the run that has not started yet; guarded by mu
-	last          *run[T] // the run that started most recently; guarded by mu
-	failedGathers int     // Consecutive runs that waited for more callers without enough of them arriving. Guarded by mu.
-	skipGathers   int     // Number of upcoming runs that do not wait for more callers. Guarded by mu.
+	mu sync.Mutex
+	// next is the batch of callers whose work has not started yet, or nil. Guarded by mu.
+	next *run[T]
+	// last is the batch of callers whose work started most recently, or nil. Guarded by mu.
+	last *run[T]
+	// failedGathers counts how many times in a row the Group delayed a batch for more callers and too few
+	// arrived, up to maxFailedGathers. Guarded by mu.
+	failedGathers int
+	// skipGathers is the number of upcoming batches that start without waiting for more callers, because recent
+	// waits were in vain. Guarded by mu.
+	skipGathers int
 }
 
 type run[T any] struct {
 	callers int // guarded by the Group's mu
-	// Number of callers that the run hopes to have before it starts, or 0 if it does not wait for more. Guarded
-	// by the Group's mu.
-	target  int
-	full    chan struct{} // closed when callers reaches target
-	started time.Time     // set when the run starts
+	// target is the number of callers that this batch waits for before its work starts, or 0 if it does not
+	// wait. Guarded by the Group's mu.
+	target int
+	// full is closed when the batch has as many callers as it is waiting for (target).
+	full    chan struct{}
+	started time.Time // when the batch's work started
 	done    chan struct{}
 	ended   time.Time // this and the following fields are valid once done is closed
-	demand  int       // This run's callers plus those that were waiting for the next run when it ended.
-	result  T
-	err     error
+	// demand is the number of callers inside Do when this batch's work ended: those in this batch plus those
+	// waiting in the next one.
+	demand int
+	result T
+	err    error
 }
 
 const (
-	// maxGather limits how long a run waits for callers. The previous run may have been slow because of an
-	// outage that is now over, and its callers may have given up.
+	// maxGather limits how long a batch waits for more callers. Without the limit, the wait could last as long
+	// as the previous batch took. That batch may have been slow because of an outage, and its callers may have
+	// given up.
 	maxGather = 10 * time.Millisecond
-	// maxFailedGathers caps the backoff after runs have waited in vain for more callers. After n such runs in a
-	// row, the next 2^n-1 runs do not wait; this constant is the largest n.
+	// maxFailedGathers caps the backoff that applies when delaying a batch attracts too few additional callers.
+	// After n such delays in a row, the next 2^n-1 batches start without a delay. This constant is the largest
+	// n.
 	maxFailedGathers = 6
 )
 
-// Do returns the result of a call to a work function that started after Do was called. Concurrent callers
-// share one such call: the first caller executes its own work function, and the others wait for the result.
-// A waiting caller returns ctx's error if ctx is canceled first.
+// Do runs the work function once for a whole batch of concurrent callers, and returns the result to each of
+// them. The first caller in the batch runs its own function, and the others wait. The work always starts after
+// the call to Do, so the result is never older than the call.
+//
+// The other callers return ctx's error if their ctx is canceled while they wait. The first caller ignores its
+// ctx.
 func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	current, previous, leads := s.join()
 	if leads {
@@ -74,8 +89,8 @@ func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	}
 }
 
-// join adds the caller to the next run. It returns that run, the previous run, and whether the caller is
-// the leader that must execute it.
+// join adds the caller to the batch that runs next. It returns that batch and the previous one, if any. The
+// leads result is true for the batch's first caller, which must run the work.
 func (s *Group[T]) join() (current, previous *run[T], leads bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,8 +104,8 @@ func (s *Group[T]) join() (current, previous *run[T], leads bool) {
 	return current, s.last, leads
 }
 
-// finish records how many callers the run served or left waiting, and then wakes its callers and the next
-// run.
+// finish marks a batch's work as done, which wakes its callers and lets the next batch start. It first records
+// the number of callers in this batch and the next, which the next batch uses to decide how many to wait for.
 func (s *Group[T]) finish(current *run[T]) {
 	s.mu.Lock()
 	current.demand = current.callers
@@ -102,10 +117,12 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather delays the current run until it has as many callers as were present when the previous run ended. It
-// waits at most maxGather. It also waits no longer than the previous run took, because a caller that misses
-// this run would wait about that long for the next. If fewer than half of the missing callers arrive, later
-// runs skip the delay with exponential backoff.
+// gather delays the start of the current batch, so that the previous batch's callers can call Do again and
+// join. It waits until the batch has as many callers as both batches had together when the previous one ended.
+//
+// The delay is at most maxGather. It is also no longer than the previous batch took, because a caller that
+// misses this batch would wait about that long for the next. If fewer than half of the awaited callers arrive,
+// later batches skip the delay, with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
 	wait := min(previous.ended.Sub(previous.started), maxGather) - time.Since(previous.ended)
 	half, worthwhile := s.planGather(current, previous)
@@ -128,9 +145,9 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather reports whether the run should wait for more callers, and if so sets how many. The half result
-// is the number of callers at which the wait counts as a success: those present now plus half of the
-// missing ones.
+// planGather reports whether the current batch should wait for more callers before it starts. If so, it stores
+// the desired number of callers in current.target. The first result is the batch size at which the wait counts
+// as a success: halfway between the present size and the desired one.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -142,8 +159,8 @@ func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile b
 	return (current.callers + previous.demand + 1) / 2, true
 }
 
-// await waits for the run to end and returns true. If overlap is not zero, it returns false once the run
-// has lasted that long.
+// await waits for this batch's work to end, and reports whether it did. A nonzero overlap argument is a time
+// limit, measured from the start of the work, after which await gives up.
 func (r *run[T]) await(overlap time.Duration) bool {
 	select {
 	case <-r.done:

@@ -34,7 +34,9 @@ func TestServeThoseWhoCameBefore(t *testing.T) {
 		}
 		time.Sleep(time.Millisecond)
 	}
-	for range 10 { // these arrive after the first run started, so it must not serve them
+	// These callers arrive after the first execution of the work function has started, so they must not receive
+	// its result.
+	for range 10 {
 		wg.Go(func() {
 			if run, err := s.Do(context.Background(), work); run < 2 || err != nil {
 				t.Errorf("served by run %d, %v", run, err)
@@ -75,7 +77,8 @@ func testOverlap(t *testing.T) {
 	first.Wait()
 }
 
-// With Gather, callers that call in a loop share every run instead of alternating.
+// With Gather, goroutines that call Do in a loop mostly share the same execution of the work function. Without
+// Gather they split into groups that take turns, which requires more executions.
 func TestGather(t *testing.T) { synctest.Test(t, testGather) }
 
 func testGather(t *testing.T) {
@@ -102,7 +105,8 @@ func testGather(t *testing.T) {
 	}
 }
 
-// If runs keep waiting for callers that never arrive, the backoff counter reaches maxFailedGathers.
+// A Group with Gather set backs off if the extra callers that it waits for never arrive. Its count of failed
+// waits then reaches the cap, maxFailedGathers.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -119,7 +123,9 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			calls.Go(func() { call(left - 1) }) // a caller that arrives during the run and does not call again
+			// Start a new caller while this work is still running. Each caller calls Do only once, so the next
+			// batch waits in vain for the current caller to come back.
+			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)
 			}
@@ -133,7 +139,7 @@ func testGatherInVain(t *testing.T) {
 	}
 }
 
-// After a very slow run, the next run waits no longer than maxGather for more callers.
+// After a very slow batch, the next batch waits no longer than maxGather for more callers.
 func TestGatherIsBounded(t *testing.T) { synctest.Test(t, testGatherIsBounded) }
 
 func testGatherIsBounded(t *testing.T) {
@@ -149,7 +155,8 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// This call and the first make two callers, so the second run waits for one more, which never comes.
+	// Two callers are inside Do when the slow work ends, so the second batch waits until it has two. The first
+	// caller never calls again, so that wait must time out.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

@@ -39,7 +39,8 @@ type reading struct {
 	steady time.Duration
 }
 
-// at returns the time that the reading's clock would show when CLOCK_BOOTTIME has the value steady.
+// at extrapolates the reading to another moment, which is given as a CLOCK_BOOTTIME value. It returns the time
+// that the observed clock would show at that moment.
 func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady - r.steady) }
 
 // New returns a Clock that starts at the host's current time.
@@ -59,8 +60,9 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the current time. If the host's clock jumps by more than a minute, Now ignores the jump until
-// other clocks agree with it.
+// Now returns the current time, as agreed by the most clocks. That is the host's wall clock unless it has
+// jumped by more than a minute, or other observed clocks or the primary (see [Clock.Follow]) overrule it. Now
+// ignores such a jump until other clocks agree with it.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,12 +82,15 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// agreed returns the candidate time that is within maxSkew of the most clocks. previous is the last chosen
-// time, extrapolated to now. If previous and wall agree, only wall is a candidate. Ties go to the first
-// candidate, in the order previous, wall, others.
+// agreed picks the time that the most clocks agree with, to within maxSkew. Each input is both a candidate and
+// a vote. The inputs are the last chosen time extrapolated to the present (previous), the host's wall clock
+// (wall), and the other clocks. If the first two agree, only the wall clock counts. A tie goes to the earliest
+// input in that order.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
-	if near(previous, wall) { // The previous time and the wall clock agree, so count them as one vote.
+	// The most widely shared time wins below. If the previously chosen time agrees with the wall clock, drop
+	// it, so that this host does not count twice.
+	if near(previous, wall) {
 		all = all[1:]
 	}
 	best, most := time.Time{}, 0
@@ -114,8 +119,9 @@ func describeOffset(a, b time.Time) string {
 
 func near(a, b time.Time) bool { return a.Sub(b).Abs() <= maxSkew }
 
-// CheckHost returns an error if the host's clock disagrees with Now. A time that a user reads from the
-// host's clock then does not match commit timestamps.
+// CheckHost returns an error if the host's wall clock is more than a minute away from the time used for commit
+// timestamps ([Clock.Now]). In that case, a time that a user reads from the host's clock does not match those
+// timestamps.
 func (c *Clock) CheckHost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,9 +141,9 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow records the primary's current time, as Observe does. If that time differs from this Clock's by
-// more than maxSkew, the Clock also jumps to it, so that timestamps stay continuous if this node becomes
-// primary.
+// Follow records the primary's current time as one of the clocks that [Clock.Now] consults. If c's own time
+// differs from the primary's by more than maxSkew, c also jumps to the primary's time. That keeps timestamps
+// continuous if this node becomes primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()
@@ -147,8 +153,9 @@ func (c *Clock) Follow(name string, primaryTime time.Time) {
 	}
 }
 
-// CheckSkew returns an error if the host's clock disagrees with another recently observed clock or with
-// Now.
+// CheckSkew returns an error if the host's wall clock is more than a minute away from any recently observed
+// clock. It also returns an error if the wall clock is that far from the time used for timestamps, as after a
+// jump.
 func (c *Clock) CheckSkew() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

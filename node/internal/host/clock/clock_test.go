@@ -20,8 +20,8 @@ func newHost(ahead time.Duration) *host {
 	return h
 }
 
-// Large jumps of the wall clock in either direction do not affect Now, and CheckSkew reports them. Now
-// follows a small step.
+// Clock.Now ignores large jumps of the wall clock in either direction, and CheckSkew reports them. A step of a
+// few seconds does change the result of Clock.Now.
 func TestJumps(t *testing.T) {
 	h := newHost(0)
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -2 * time.Hour, 40 * 24 * time.Hour, 0, -time.Hour, 5 * time.Second, 0} {
@@ -39,7 +39,8 @@ func TestJumps(t *testing.T) {
 	}
 }
 
-// Now follows the majority of clocks, and CheckSkew reports any clock that disagrees with the host's.
+// Clock.Now returns the time that most clocks agree on, counting this host's and those of other nodes.
+// CheckSkew reports the clocks that disagree with this host's.
 func TestOthers(t *testing.T) {
 	const off = 2 * time.Hour
 	for _, tt := range []struct {
@@ -75,8 +76,8 @@ func TestOthers(t *testing.T) {
 	}
 }
 
-// A follower with a wrong clock continues from the primary's time, even after its reading of the primary
-// has expired.
+// A follower with a wrong wall clock adopts the primary's time. It continues from that time even if it does not
+// hear from the primary for longer than readingTTL.
 func TestFollow(t *testing.T) {
 	h := newHost(2 * time.Hour)
 	h.Follow("n1", h.trueTime)

@@ -1,7 +1,6 @@
 // Package listener provides helpers for a node's servers. [LimitConns] limits the connections of an HTTP
-// server, because each uses a file descriptor and a node that runs out of them cannot write its log.
-// [Inbox] is a listener for connections that were accepted elsewhere: on the node-to-node port, or by the
-// parent process.
+// server, because each uses a file descriptor and a node that runs out of them cannot write its log. [Inbox] is
+// a listener for connections that were accepted elsewhere, such as on the node-to-node port.
 package listener
 
 import (
@@ -12,9 +11,9 @@ import (
 )
 
 // LimitConns limits srv to maxConns connections. It sets srv.ConnState and must be called before the server
-// starts serving. When the limit is exceeded, the connection that has been idle the longest is closed. If all
-// others are busy, that is the new connection. Hijacked connections no longer count, because their handler
-// has taken them over.
+// starts serving. When a new connection exceeds the limit, the connection that has been idle the longest is
+// closed. If no older connection is idle, the new connection itself is closed. Hijacked connections no longer
+// count, because their handler has taken them over.
 func LimitConns(srv *http.Server, maxConns int) {
 	c := &limiter{maxConns: maxConns, conns: map[net.Conn]uint64{}}
 	srv.ConnState = c.onStateChange
@@ -27,7 +26,7 @@ type limiter struct {
 	mu sync.Mutex
 	// For each connection, the value of idleSeq when it became idle, or 0 while it is active. Guarded by mu.
 	conns   map[net.Conn]uint64
-	idleSeq uint64 // incremented whenever a connection becomes idle; guarded by mu
+	idleSeq uint64 // incremented whenever a connection opens or becomes idle; guarded by mu
 }
 
 // onStateChange is the server's ConnState hook. The server calls it in order for each connection, and for a

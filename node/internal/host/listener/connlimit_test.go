@@ -84,7 +84,8 @@ func watch(srv *http.Server) *connTracker {
 	return w
 }
 
-// wait blocks until done returns true for the numbers of open and active connections.
+// wait polls until the done callback returns true for the numbers of open and active connections. It fails the
+// test after 20 seconds.
 func (w *connTracker) wait(t *testing.T, done func(open, busy int) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {

@@ -94,7 +94,7 @@ func TestFailingReader(t *testing.T) {
 }
 
 // ReadFrom waits for a slow destination without losing data. A hung destination delays ReadFrom by
-// stallTimeout, and does not block Close.
+// stallTimeout, and Close still returns.
 func TestReadFrom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, reported := &reader{gate: make(chan struct{})}, 0
@@ -135,7 +135,7 @@ func (r *slowReader) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A pipe that is never read blocks neither Write nor Close.
+// Write and Close still return if the destination is a pipe that is never read.
 func TestFullPipe(t *testing.T) {
 	r, p, err := os.Pipe()
 	if err != nil {

@@ -14,11 +14,12 @@ const (
 	// ends after calmGap without one.
 	burstGap = 100 * time.Millisecond
 	calmGap  = 3 * time.Second
-	// burstPercent replaces Go's default GC percentage during a burst.
+	// burstPercent replaces Go's default GC percentage during a burst of frequent garbage collections.
 	burstPercent   = 300
 	defaultPercent = 100
-	// maxSmallHeap is the largest live heap for which burstPercent applies, which limits the extra memory to twice
-	// this size. A larger heap is collected rarely enough.
+	// maxSmallHeap is the largest live heap for which PaceGC raises the GC percentage from 100 to 300. The heap
+	// can then grow by an extra 200% of its live size, so this limit also caps the extra memory. A larger heap
+	// is collected rarely enough.
 	maxSmallHeap = 12 << 20
 )
 
@@ -34,7 +35,8 @@ func PaceGC(ctx context.Context) {
 	}
 	defer debug.SetGCPercent(defaultPercent)
 	var last time.Time
-	var calm <-chan time.Time // non-nil during a burst
+	// calm fires when a burst of frequent garbage collections is over. It is nil outside a burst.
+	var calm <-chan time.Time
 	for collected := nextGC(); ; {
 		select {
 		case <-ctx.Done():
@@ -65,7 +67,8 @@ func PaceGC(ctx context.Context) {
 // nextGC returns a channel that is closed after a future garbage collection, normally the next one.
 func nextGC() <-chan struct{} {
 	collected := make(chan struct{})
-	// The object holds a pointer, so that the allocator does not combine it with others that stay reachable.
+	// The cleanup runs once a garbage collection frees this object. Go packs tiny pointer-free objects
+	// together, and a live neighbor would delay the cleanup. So allocate an object that holds a pointer.
 	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
 	return collected
 }

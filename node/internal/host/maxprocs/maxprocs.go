@@ -1,12 +1,14 @@
 // Package maxprocs adapts GOMAXPROCS and garbage collection (see [PaceGC]) to the load of the process.
 //
-// Under light load it sets GOMAXPROCS to 1. A commit then passes from one goroutine to the next without
-// waking another thread at each step, which costs more than the work itself. (The Go scheduler wakes a
-// thread whenever a goroutine becomes runnable and a processor is idle.)
+// Under light load it sets GOMAXPROCS to 1. A commit then passes from one goroutine to the next without waking
+// another thread at each step, which costs more than the work itself. (The Go scheduler wakes a thread whenever
+// a goroutine becomes runnable and a processor is idle.)
 //
-// With one processor, every goroutine waits for the one that holds it, even during a write to a slow disk.
-// Low CPU usage alone is therefore not enough: scheduling latency must be low too. When thousands of
-// databases change role, lease renewal cannot wait for the next sample to detect the load; see [Boost].
+// With one processor, every goroutine waits for the one that holds it, even during a write to a slow disk. The
+// package therefore lowers GOMAXPROCS only if both CPU usage and scheduling latency are low.
+//
+// The load is measured periodically, so a sudden peak is noticed late. When thousands of databases change role,
+// that delay could hold up lease renewal. Call [Boost] before such work.
 package maxprocs
 
 import (
@@ -42,7 +44,7 @@ const (
 var process struct {
 	sync.Mutex
 	load    load
-	lowered bool // GOMAXPROCS is 1
+	lowered bool // this package has set GOMAXPROCS to 1
 }
 
 // Boost immediately restores the default GOMAXPROCS and keeps it for about a second or longer. Call it before
@@ -75,7 +77,8 @@ func Adapt(ctx context.Context) {
 	adapt(ctx, cpuTime, late)
 }
 
-// adapt implements Adapt, with injectable sources for the CPU time and the count of late goroutines.
+// adapt implements Adapt, with measurements that tests can replace. The two callbacks return running totals:
+// the process's CPU time, and the number of times that a goroutine waited too long to be scheduled.
 func adapt(ctx context.Context, cpuTime func() time.Duration, late func() uint64) {
 	defer Boost()
 	last, used, waited := time.Now(), cpuTime(), late()
@@ -105,8 +108,8 @@ type load struct {
 	quietSamples int // consecutive samples with low CPU usage and few scheduling delays
 }
 
-// addSample updates l.low from one sample: the CPU usage in cores, and the number of scheduling delays of
-// at least longWait since the previous sample.
+// addSample decides again whether one processor is enough, given a new measurement of the load. The arguments
+// are the CPU usage in cores, and the number of long scheduling delays since the previous measurement.
 func (l *load) addSample(used float64, late uint64) {
 	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
 		l.quietSamples = 0

@@ -82,7 +82,8 @@ func TestCPUTime(t *testing.T) {
 	}
 }
 
-// With GOMAXPROCS set to 1 and many busy goroutines, late reports more than maxLate scheduling delays.
+// The late function detects an overloaded scheduler. With one processor and many busy goroutines, it counts
+// more long scheduling delays than maxLate tolerates.
 func TestLate(t *testing.T) {
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(1)

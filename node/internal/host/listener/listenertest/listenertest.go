@@ -12,8 +12,9 @@ import (
 	"time"
 )
 
-// timeout limits the check. It is shorter than the servers' own timeout for idle connections, so that only
-// the connection limit can close them.
+// timeout is the deadline for each connection that CheckLimit opens. It is shorter than the time for which the
+// tested servers wait for a request. If a server closes an idle connection sooner, its connection limit must be
+// the cause.
 const timeout = 8 * time.Second
 
 // CheckLimit opens 3*maxConns idle connections to the plain HTTP server at address. It fails the test
