@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Cursor is the destination of a streamed response: a dump, or a cursor request whose rows are sent as they
-// are produced.
+// Cursor is the destination of a response that is sent while it is produced: a database dump, or the rows of a
+// cursor request.
 type Cursor interface {
 	// Stream is called at most once, and returns the destination of the whole response. A Write may block until
 	// the client reads.
@@ -19,11 +19,12 @@ type Cursor interface {
 }
 
 // flushSize is the number of bytes that a streaming cursor collects before it writes them. It is below
-// freeResponse, so that a cursor with small rows rarely needs to reserve memory from the budget.
+// freeResponse, so that a cursor with small rows rarely has to reserve from the memory budget that responses
+// share.
 const flushSize = freeResponse * 3 / 4
 
-// cursor encodes the results of a batch as one JSON entry per line. Ordinary pipelines have a nil cursor,
-// which writes nothing.
+// cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
+// requests have a nil cursor, which writes nothing.
 type cursor struct {
 	buffer  bytes.Buffer
 	encoder *json.Encoder // writes to buffer
@@ -44,7 +45,7 @@ func (c *cursor) streaming() bool { return c != nil && c.to != nil }
 // write encodes an entry, or does nothing if c is nil.
 func (c *cursor) write(e hrana.Entry) {
 	if c != nil {
-		_ = c.encoder.Encode(e) // Every value that SQLite returns can be encoded.
+		_ = c.encoder.Encode(e) // The error is ignored because every value that SQLite returns can be encoded.
 	}
 }
 
@@ -104,13 +105,15 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 }
 
 // canStream reports whether the rows of p can be sent as they are produced, which requires a single batch of
-// read-only queries. The response starts with the baton (the token that carries the stream's state), so the
-// batch must not change that state.
+// read-only queries. A streamed response starts with a token that encodes the client's session state (the
+// baton). The batch runs after that token is written, so it must not change the session state.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	if r.conn != nil && !r.inTransaction() { // The connection may be writable, and a function could commit.
+	// A connection that the client retains outside a transaction may be writable. An SQL function in a query
+	// could then commit a change, and a streamed response cannot report a commit.
+	if r.conn != nil && !r.inTransaction() {
 		return false
 	}
 	for _, step := range p.Requests[0].Batch.Steps {
@@ -131,7 +134,8 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 }
 
 // streamCursor writes the response to a cursor request as its rows are produced, with no size limit. It then
-// returns the client's stream to the server. It returns errBusy if maxCursors cursors are already streaming.
+// hands the client's session state back to the server. It returns errBusy if maxCursors cursors are already
+// streaming.
 func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	s := r.server
 	if !r.trySlot(s.cursors) {
@@ -140,7 +144,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 		return errBusy
 	}
 	done := s.markStreaming(r.id)
-	if !r.oldTxn { // A long export must not delay a switchover.
+	// A switchover waits for active requests, and a cursor can stream for a long time. Do not count the cursor
+	// as active unless it continues an open transaction.
+	if !r.oldTxn {
 		s.addActive(-1)
 		defer s.addActive(1)
 	}
@@ -156,13 +162,13 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	r.unwatch()
 	s.putBack(r.stream, r.task)
 	done()
-	_ = r.cursor.flush() // fails only if the client has disconnected
+	_ = r.cursor.flush() // The error is ignored because it means that the client is gone.
 	return nil
 }
 
-// markStreaming makes new requests for the stream with the given ID wait until done is called. A cursor
-// response starts with the baton, so the client can send its next request while the cursor still uses the
-// stream.
+// markStreaming makes new requests for the stream (client session) with the given ID wait until the returned
+// function is called. The first line of a cursor response has the token for the next request. The client can
+// therefore send that request while the cursor is still using the stream.
 func (s *Server) markStreaming(id string) (done func()) {
 	if id == "" {
 		return func() {}

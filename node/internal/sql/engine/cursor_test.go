@@ -93,7 +93,7 @@ func TestStatements(t *testing.T) {
 // writes or cannot be prepared.
 func TestCursor(t *testing.T) {
 	c := newClient(t)
-	c.baton = "" // a stream that has inserted nothing
+	c.baton = "" // Start a new session, in which last_insert_rowid() is 0.
 	const id = `{"type":"step_begin","step":0,"cols":[{"name":"id","decltype":"INTEGER"}]}` + "\n"
 	for _, tt := range []struct {
 		name, want string

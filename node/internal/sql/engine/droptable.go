@@ -6,12 +6,13 @@ import (
 	"strings"
 )
 
-// guardDrop calls run, which executes s. If s is a DROP TABLE that changes the rows of another table, and the
-// client has not set foreign_keys itself, guardDrop undoes the statement and returns an error.
+// guardDrop calls the run callback, which executes s, and protects other tables from a DROP TABLE. If the drop
+// may have changed another table's rows, guardDrop undoes it and returns an error. The check is skipped if the
+// client has set PRAGMA foreign_keys itself.
 //
 // The engine enforces foreign keys by default and SQLite does not. With enforcement, DROP TABLE first deletes
-// the table's rows and runs their ON DELETE actions. A script that rebuilds a table, and is harmless in the
-// sqlite3 shell, would empty the tables that refer to it.
+// the table's rows and runs their ON DELETE actions. A script that rebuilds a table is harmless in the sqlite3
+// shell, but here it could empty the tables that refer to that table.
 func (r *request) guardDrop(s *stmt, run func() error) error {
 	c := r.conn
 	if _, chosen := c.settings[foreignKeys]; chosen || s.alsoWrites == "" || s.explain {
@@ -36,8 +37,8 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone calls run, which executes the DROP TABLE statement s. It returns an error if the statement may
-// have changed the rows of another table.
+// dropAlone calls the run callback, which executes the DROP TABLE statement s. It returns an error if the
+// statement may have changed the rows of another table.
 func dropAlone(s *stmt, run func() error) error {
 	c := s.c
 	before := c.total()
@@ -45,11 +46,13 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	changed := c.total() - before
-	if changed == c.changes() { // No foreign key action has changed a row.
+	// The total includes rows changed by foreign key actions, and changes() excludes them. If the two counts
+	// are equal, no such action changed a row.
+	if changed == c.changes() {
 		return nil
 	}
-	// Foreign key actions changed rows. If the table refers to itself, these may all be its own rows. Undo the
-	// drop and count its rows to find out.
+	// Some rows were changed by foreign key actions. If the table refers to itself, they may all be the table's
+	// own rows. To check that, undo the drop and compare the table's row count with the number of changes.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
@@ -58,7 +61,9 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	alone := changed <= rows
-	if !alone { // ON DELETE SET NULL changes a row of the table before it is deleted, so the row counts twice.
+	// More changes than rows do not prove that another table changed. In a table that refers to itself, ON
+	// DELETE SET NULL can update a row before it is deleted, which counts as two changes.
+	if !alone {
 		if alone, err = isolated(c, s.dropped); err != nil {
 			return err
 		}
@@ -74,8 +79,9 @@ func dropAlone(s *stmt, run func() error) error {
 		s.dropped, s.alsoWrites)}
 }
 
-// isolated reports whether deleting the rows of table certainly changes no other table: the table has no
-// triggers, and no row elsewhere refers to it through a foreign key with an action.
+// isolated reports whether deleting the rows of table certainly changes no other table. The table must have no
+// triggers, and the connection no temporary objects. In addition, no row of another table may refer to the
+// table through a foreign key that has an action.
 func isolated(c *conn, table string) (bool, error) {
 	name := quote(table, "'") + " COLLATE NOCASE"
 	triggers, err := c.queryInt("SELECT count(*) FROM main.sqlite_schema WHERE type = 'trigger' AND tbl_name = " + name)

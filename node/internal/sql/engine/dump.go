@@ -21,7 +21,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	}
 	defer r.releaseSlot()
 	out := new(deadlineWriter)
-	// Runs after the deferred disconnect, so the read snapshot is released before we wait for a blocked write.
+	// Wait for a blocked write before returning. This call runs after the deferred disconnect below, so the
+	// read snapshot is not held during the wait.
 	defer out.pending.Wait()
 	if err := r.connect(false); err != nil {
 		return err
@@ -31,8 +32,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	out.to, out.deadline = rows.Stream(), start.Add(limit)
 	r.conn.limit(limit, 0)
 	defer r.conn.unlimit()
-	// Ignore the error: dump.Write reports a read error in the text, and a write error means that the client
-	// is unreachable.
+	// Ignore the error: dump.Write reports a read error in the text, and a write error means that the client is
+	// gone or has stopped reading.
 	_ = dump.Write(out, func(sql string, row func([]any) error) error {
 		err := r.conn.query(sql, row)
 		if err != nil && time.Since(start) >= limit {
@@ -44,12 +45,13 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 }
 
 // stallGrace is how long a write may block once a dump's time is up. It lets a client that is still reading
-// receive the comment that reports the timeout.
+// receive the SQL comment that reports the timeout.
 const stallGrace = 100 * time.Millisecond
 
-// deadlineWriter returns errStalled from a Write that is still blocked after the deadline, so that a client
-// which has stopped reading cannot keep the WAL from being reset. The blocked write continues in the
-// background. The caller must not write again, and must wait for pending before it uses the destination.
+// deadlineWriter returns errStalled from a Write that is still blocked after the deadline. A client that has
+// stopped reading therefore cannot keep the WAL from being reset. The blocked write continues in the
+// background, so the caller must not write again. The caller must also call pending.Wait before it uses the
+// underlying writer.
 type deadlineWriter struct {
 	to       io.Writer
 	deadline time.Time

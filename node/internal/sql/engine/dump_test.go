@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// The worker's authorizer allows every statement of a dump, and text that is not UTF-8 is preserved.
+// A dump completes although SQLite's authorizer callback checks its queries. It preserves text that is not
+// UTF-8.
 func TestDump(t *testing.T) {
 	c := newClient(t)
 	c.cursor("CREATE TABLE raw(k TEXT PRIMARY KEY)", "INSERT INTO raw VALUES(CAST(x'e9' AS TEXT))",
@@ -23,7 +24,8 @@ func TestDump(t *testing.T) {
 	}
 }
 
-// A dump whose client has stopped reading releases its snapshot at the time limit, and uses no cursor's slot.
+// A dump whose client has stopped reading releases its snapshot at the time limit. The dump does not count
+// against the limit on concurrent cursors.
 func TestStalledDump(t *testing.T) {
 	c := newClient(t)
 	c.want("", "UPDATE t SET at = zeroblob(100000)")

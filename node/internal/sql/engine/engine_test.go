@@ -18,13 +18,13 @@ import (
 // limits are a node's default limits.
 var limits = worker.Limits{Idle: 2 * time.Second, Time: 10 * time.Second, Memory: 256 << 20}
 
-// client sends pipelines to a Server, as the node does.
+// client sends SQL requests to a Server, as the node does.
 type client struct {
 	t       *testing.T
 	server  *Server
 	task    worker.Task
 	baton   string
-	commits int // commits made by the last pipeline
+	commits int // commits made by the last call to the pipeline method
 }
 
 // newClient returns a client for a new database that has a table t with two rows.
@@ -45,7 +45,7 @@ func touch(t *testing.T, path string) {
 	}
 }
 
-// pipeline runs requests in the client's stream.
+// pipeline sends the requests to the server as one message, continuing the client's session.
 func (c *client) pipeline(requests ...hrana.Request) ([]hrana.Result, error) {
 	c.t.Helper()
 	answer, commits, err := c.server.Run(context.Background(), c.task, &hrana.Pipeline{Baton: c.baton, Requests: requests})
@@ -162,8 +162,8 @@ func TestFollowerReads(t *testing.T) {
 	c.want("2", "SELECT count(*) FROM t")
 }
 
-// Every commit is counted, including schema changes. The count matters because the node waits for
-// durability only after a commit.
+// The server counts the commits that write to the database, including schema changes. The count matters because
+// the node waits for durability only after a commit.
 func TestCommitsAreCounted(t *testing.T) {
 	c := newClient(t)
 	for _, tt := range []struct {
@@ -180,7 +180,7 @@ func TestCommitsAreCounted(t *testing.T) {
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
 }
 
-// TestStreamGoesOn checks that a stream retains connection state between requests, and that the foreign key
+// TestStreamGoesOn checks that a client's connection state persists between requests, and that the foreign key
 // setting carries over to another node.
 func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
@@ -292,8 +292,9 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// Stored SQL persists within a stream until it is closed. On a follower, a pipeline that leaves SQL stored
-// gets errNeedsPrimary, because a later request might write with that SQL.
+// SQL text saved with store_sql stays available to the client's later requests until close_sql removes it. On a
+// follower, a request that leaves such text saved gets errNeedsPrimary, because a later request might write
+// with it.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

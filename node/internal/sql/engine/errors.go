@@ -41,7 +41,8 @@ func isCode(err error, code int) bool {
 	return errors.As(err, &e) && e.code&0xff == code
 }
 
-// Errors that reject a whole pipeline. The pipeline has had no effect.
+// Errors that reject a whole pipeline (the list of SQL requests in one client message). The pipeline has had no
+// effect.
 var (
 	errNeedsPrimary = errors.New("the request must run on the primary")
 	errBusy         = errors.New("too many SQL requests are running or waiting on this node, and this one was not run; retry it")
@@ -72,8 +73,8 @@ var optionalFeatures = map[string]*regexp.Regexp{
 		`(a?(cos|sin|tan)h?|atan2|ceil|ceiling|degrees|exp|floor|ln|log|log10|log2|mod|pi|pow|power|radians|sqrt|trunc)(\(\))?$`),
 }
 
-// buildHint returns advice to append to an SQLite error that a missing build tag has caused, and "" for any
-// other error. compiled reports whether SQLite has a compile-time option.
+// buildHint returns advice to append to an SQLite error message that a missing build tag has caused. It returns
+// "" for any other message. The compiled callback reports whether SQLite was built with a compile-time option.
 func buildHint(message string, compiled func(option string) bool) string {
 	for option, pattern := range optionalFeatures {
 		if !compiled(option) && pattern.MatchString(message) {
@@ -106,7 +107,8 @@ func (r *request) clientError(err error) *hrana.Error {
 	default:
 		e = &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
 	}
-	// resultSize already covers a short message.
+	// Count only a long message against the response's limits. Memory for a message of up to resultSize bytes
+	// was reserved in advance.
 	if size := escapedLen(e.Message); size > resultSize && r.charge(size) != nil {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}

@@ -65,13 +65,16 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return result, err
 }
 
-// endsLostTransaction clears the stream's lost-transaction error if c acknowledges the loss, as ROLLBACK
-// does. It returns true if the statement is then complete and must not be passed to SQLite.
+// endsLostTransaction handles a statement c that follows an aborted transaction. Until the client acknowledges
+// the abort, usually with ROLLBACK, its statements fail with the error in r.lost. If c is such an
+// acknowledgment, endsLostTransaction clears that error. It returns true if c needs no further work and must
+// not be passed to SQLite.
 func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:
 		return false
-	case c == rollback, c == commit && r.readOnlyTxn: // A read-only transaction had nothing to commit.
+	// COMMIT also ends an aborted read-only transaction, because no writes were lost.
+	case c == rollback, c == commit && r.readOnlyTxn:
 		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
 		return true
 	case r.rolledBack && (c == beginDeferred || c == beginWrite || c == beginReadonly):
@@ -80,9 +83,9 @@ func (r *request) endsLostTransaction(c control) bool {
 	return false
 }
 
-// beforeStatement gives the stream a connection for the first statement in sql. If the statement's keywords
-// show that it writes, beforeWrite runs first, so that a writer need not hold a connection while it waits in
-// the queue.
+// beforeStatement gets an SQLite connection for the first statement in sql. If the statement's keywords show
+// that it writes, beforeStatement first waits in the database's queue of writers. In this order, a writer need
+// not hold a connection while it waits.
 func (r *request) beforeStatement(sql string) error {
 	r.waited = 0
 	r.yieldTurn()
@@ -100,8 +103,8 @@ func (r *request) beforeStatement(sql string) error {
 	return r.connect(!r.readOnlyTxn && !r.cursor.streaming())
 }
 
-// beforeWrite blocks until it is the stream's turn to write. It returns an error if the write must be
-// rejected, or forwarded to the primary (errNeedsPrimary).
+// beforeWrite blocks until it is this client's turn to write to the database. It returns an error if the write
+// must be rejected, or errNeedsPrimary if it must be forwarded to the primary.
 func (r *request) beforeWrite() error {
 	switch {
 	case r.lost != nil:
@@ -118,12 +121,14 @@ func (r *request) beforeWrite() error {
 	return r.awaitTurn()
 }
 
-// run binds the arguments of q, executes a prepared statement within its time limit or that of its
-// transaction, and releases the statement.
+// run binds the arguments of q to the prepared statement s, executes s and releases it. The time limit of the
+// open transaction applies, or else the limit for a single statement.
 func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
 	if r.oldTxn && s.kind != kindTransaction {
-		r.cannotMove = true // The statement uses this node's snapshot.
+		// The statement uses the snapshot of a transaction that an earlier request started on this node. The
+		// current request therefore cannot be repeated on another node.
+		r.cannotMove = true
 	}
 	if err := r.ready(s, q, write, out); err != nil {
 		s.reset()
@@ -149,7 +154,8 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	if write && (s.kind == kindChange || s.kind == kindQuery) {
 		c.ownChanges()
 	}
-	s.release() // before handleFailure, which may give the connection to another client
+	// Release the statement before handleFailure, which may give the connection to another client.
+	s.release()
 	if err != nil {
 		err = r.handleFailure(err, open, expired, limit)
 	}
@@ -168,8 +174,8 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	return result, nil
 }
 
-// ready does the work that must succeed before s runs. It waits for the turn to write if s writes, binds the
-// arguments, and reserves room in the response for the column names.
+// ready does the work that must succeed before s runs. If s writes, ready waits behind the database's other
+// writers. It then binds the arguments, and reserves room for any column names that the response will include.
 func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	if write {
 		if err := r.beforeWrite(); err != nil {
@@ -191,7 +197,8 @@ func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadli
 	defer s.reset()
 	more, err := s.step(out == keepRows)
 	if err == nil {
-		result.Cols = s.cols // only now, because the first step may recompile the statement
+		// Read the columns only after the first step, which may recompile the statement.
+		result.Cols = s.cols
 		r.cursor.begin(s.cols)
 		err = r.flushRows(s, deadline)
 	}
@@ -249,8 +256,9 @@ func colsSize(cols []hrana.Col) (n int) {
 	return n
 }
 
-// handleFailure returns the error to report for a failed statement. open is true if a transaction was open
-// before the statement. That transaction is marked as lost if it timed out or SQLite rolled it back.
+// handleFailure returns the error to report for a failed statement. The open argument is true if a transaction
+// was open before the statement. If that transaction timed out or SQLite rolled it back, handleFailure records
+// that it was aborted.
 func (r *request) handleFailure(err error, open, timedOut bool, limit time.Duration) error {
 	if isCode(err, codeNoMem) {
 		r.server.pool.closeIdle(func(*conn) bool { return true }) // Free memory for a retry.

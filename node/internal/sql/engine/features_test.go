@@ -23,7 +23,7 @@ func TestDropTable(t *testing.T) {
 		c.want("", "BEGIN", "PRAGMA foreign_keys = OFF", "DELETE FROM t") // The pragma has no effect in a transaction.
 		c.fails("SQLITE_CONSTRAINT", "such as c", "DROP TABLE IF EXISTS main.P")
 		c.want("0 2 1", "COMMIT", "SELECT count(*), (SELECT count(*) FROM p), ("+child+") FROM t")
-		c.want("0", "DELETE FROM p WHERE id = 2", child) // Other statements cascade.
+		c.want("0", "DELETE FROM p WHERE id = 2", child) // Unlike DROP TABLE, DELETE may run the ON DELETE action.
 		c.want("", "INSERT INTO p VALUES(2, 1)", "DROP TABLE p")
 		if c.commits != 1 {
 			t.Errorf("%s: %d commits for dropping a table to which only its own rows refer", action, c.commits)
@@ -58,8 +58,9 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 	c.want("E9 text", "SELECT hex('\xe9'), typeof('\xe9') AS t")
 }
 
-// After a read-only transaction on a follower, a write in the same pipeline runs on the primary, unless the
-// pipeline has read from the follower's snapshot.
+// One client message can commit a read-only transaction on a follower and then write. The whole message is
+// forwarded to the primary. If the message first reads in that transaction, it cannot be forwarded, and the
+// write fails.
 func TestWriteAfterReadOnly(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false

@@ -17,8 +17,8 @@ import (
 // baseMemory is added to Limits.Memory to give the Go runtime's soft memory limit.
 const baseMemory = 48 << 20
 
-// handler implements [worker.Handler]. It decodes pipelines, passes them to a Server and encodes the
-// responses.
+// handler implements [worker.Handler]. It decodes pipelines (lists of SQL requests), passes them to a Server
+// and encodes the responses.
 type handler struct {
 	server *Server
 	memory atomic.Int64 // the Limits.Memory from which the runtime's memory limit was derived
@@ -52,7 +52,7 @@ func (h *handler) Run(ctx context.Context, t worker.Task, pipeline []byte, w wor
 		return
 	}
 	body, err := fastjson.EncodeAnswer(t.Form, out.Answer, out.Entries)
-	if err != nil { // The pipeline has run, so the client must not be told that it had no effect.
+	if err != nil { // The SQL has already run, so the client must not be told that it had no effect.
 		failed := p.Failed(&hrana.Error{Code: hrana.OutcomeUnknown, Message: fmt.Sprintf("encode response: %v", err)})
 		body, _ = t.Form.Write(&failed, nil) // An answer that holds only errors can always be encoded.
 	}

@@ -7,7 +7,7 @@ import "strings"
 type kind int
 
 const (
-	kindOther       kind = iota // PRAGMA, EXPLAIN, or not SQL at all
+	kindOther       kind = iota // anything else, such as PRAGMA, EXPLAIN or invalid SQL
 	kindQuery                   // SELECT, VALUES or WITH; the last may also write
 	kindChange                  // INSERT, REPLACE, UPDATE or DELETE
 	kindSchema                  // CREATE, DROP, ALTER, REINDEX or ANALYZE
@@ -51,7 +51,8 @@ var controls = map[[2]string]control{
 	{"COMMIT"}: commit, {"END"}: commit, {"ROLLBACK"}: rollback,
 }
 
-// controlOf reports how the first statement in sql controls the transaction, and returns the text after it.
+// controlOf reports whether, and how, the first statement in sql starts or ends a transaction. If it does, rest
+// is the text after that statement.
 func controlOf(sql string) (_ control, rest string) {
 	var words [2]string
 	rest = skipSeparators(sql)
@@ -69,7 +70,8 @@ func controlOf(sql string) (_ control, rest string) {
 	}
 }
 
-// startsWithWrite reports whether the first statement in sql is certain to need the write lock.
+// startsWithWrite reports whether the keywords of the first statement in sql mark it as a write. It misses some
+// writes, such as WITH ... DELETE.
 func startsWithWrite(sql string) bool {
 	switch kindOf(sql) {
 	case kindChange, kindSchema:
@@ -81,7 +83,8 @@ func startsWithWrite(sql string) bool {
 	return false
 }
 
-// nextWord returns, in upper case, the letters that follow any white space and comments.
+// nextWord skips leading white space and comments. It returns the run of letters that follows, in upper case,
+// and the remaining text.
 func nextWord(sql string) (word, rest string) {
 	sql = skipSpace(sql)
 	n := 0

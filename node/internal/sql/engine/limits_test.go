@@ -81,7 +81,7 @@ func TestIdleReaders(t *testing.T) {
 	readers[1].want("2", "SELECT count(*) FROM t")
 }
 
-// A stream keeps its state when one of its requests is refused.
+// A client keeps its session state, such as saved SQL, when the server refuses one of its requests.
 func TestRefusalKeepsStream(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT last_insert_rowid()"
@@ -110,7 +110,8 @@ func TestRefusalKeepsStream(t *testing.T) {
 	}
 }
 
-// Responses that have not been sent count against the budget, and only one may exceed it.
+// Unsent responses count against a shared memory budget. One response at a time may exceed the budget so that
+// it can finish. A second large response waits until the first is released, while a small query still runs.
 func TestMemoryBudget(t *testing.T) {
 	c := newClient(t)
 	c.task.Limits.Memory = 32 << 20

@@ -45,9 +45,9 @@ func Main() error {
 }
 
 // limitProcessors lowers GOMAXPROCS, because waking a second thread for a short query costs more than the
-// query. With at most two cores it is fixed at 1, since the node process needs the other core. With more, it
-// adapts to the load. Long statements still run in parallel, because a thread inside a cgo call releases its
-// Go processor.
+// query. With at most two cores, GOMAXPROCS is fixed at 1, since the node process needs the other core. With
+// more cores, it adapts to the load. Long statements still run in parallel, because a thread inside a cgo call
+// releases its Go processor.
 func limitProcessors() {
 	if runtime.GOMAXPROCS(0) <= 2 {
 		runtime.GOMAXPROCS(1)
@@ -72,12 +72,12 @@ func lowerPriority() {
 	}
 }
 
-// avoidPreempting moves a thread from the default scheduling policy to SCHED_BATCH. The thread gets the same share
-// of the CPU, but does not preempt the node or the application when it wakes up. On a busy host, requests then
-// arrive in larger groups, which cost less.
+// avoidPreempting moves a thread from the default scheduling policy to SCHED_BATCH. The thread gets the same
+// share of the CPU, but does not preempt the node or the application when it wakes up. On a busy host, several
+// requests then accumulate before the thread runs, and handling them together is cheaper.
 func avoidPreempting(thread int) {
 	if attr, err := unix.SchedGetAttr(thread, 0); err == nil && attr.Policy == unix.SCHED_NORMAL {
 		attr.Policy = unix.SCHED_BATCH
-		_ = unix.SchedSetAttr(thread, attr, 0) // only an optimization
+		_ = unix.SchedSetAttr(thread, attr, 0) // The error is ignored because the policy is only an optimization.
 	}
 }

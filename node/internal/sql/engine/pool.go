@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// fileID identifies a file. It is zero for a missing file.
+// fileID identifies a file. It is zero if stat fails, as it does for a missing file.
 type fileID struct{ device, inode uint64 }
 
 // fileIDs identifies a database file and the two files that SQLite keeps beside it.
@@ -50,31 +50,36 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation is a cached result of statFiles(path). It is valid for requests whose Task.Arrival is at most
-// arrival, because they were received before the files were checked.
+// observation caches the identities of the database files at path. Its arrival field is the sequence number
+// (Task.Arrival) of the request that checked the files. Requests with the same or a lower number may reuse the
+// result, because they were received before that check.
 type observation struct {
 	path    string
 	files   fileIDs
 	arrival uint64
 }
 
-// observe returns the identities of the database files at path, as checked after the request arrived. arrival
-// is the request's Task.Arrival; zero forces a new check. Requests that arrived together share one check,
-// because its three stat calls cost almost as much as a single-row query.
+// observe returns the identities of the database files at path. The result is never older than the caller's
+// request. Requests that arrived together share one check, because its three stat calls cost almost as much as
+// a single-row query.
+//
+// The arrival argument numbers the socket read that delivered the request. Zero forces a new check.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
 	}
 	o := &observation{path: path, files: statFiles(path), arrival: arrival}
-	// Without a -shm file the result is not cached, because the first connection is about to create that file.
+	// Do not cache the file identities while the -shm file is missing. The first connection is about to create
+	// that file, which would make them stale.
 	if o.files.shm != (fileID{}) {
 		p.observed.Store(o)
 	}
 	return o.files
 }
 
-// get returns an idle or new connection to the database at path, read-only unless write is set. arrival is
-// the request's Task.Arrival, or zero to force a new check for replaced files.
+// get returns an idle or new connection to the database at path, read-only unless write is set. It first checks
+// whether the database's files were replaced. Requests that were received together have the same arrival
+// number, and share that check. An arrival of zero forces a new check.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()
@@ -105,9 +110,9 @@ func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	return c, nil
 }
 
-// sharesOldIndex reports whether an open connection uses the same database file as files, but a different
-// -shm file (WAL index). SQLite shares the -shm mapping within a process, so a new connection would get the
-// stale index too.
+// sharesOldIndex reports whether an open connection uses the given database file with a different -shm file
+// (WAL index) than the given one. SQLite shares the -shm mapping within a process, so a new connection would
+// also get the stale index.
 func (p *pool) sharesOldIndex(files fileIDs) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,10 +124,12 @@ func (p *pool) sharesOldIndex(files fileIDs) bool {
 	return false
 }
 
-// put takes back a connection and rolls back its transaction, if any. It closes the connection if it has
-// state that the next client must not see, or if SQLite is short of memory.
+// put takes back a connection and rolls back its transaction, if any. It closes a connection that cannot be
+// reused, for example because it has state that the next client must not see. Otherwise, if the pool is full or
+// SQLite is short of memory, put closes the connection that has been idle longest.
 func (p *pool) put(c *conn) {
-	// Setting case_sensitive_like replaces the like function, and turning it off does not restore the original.
+	// Do not reuse a connection on which case_sensitive_like was set. That pragma replaces SQLite's like
+	// function, and turning it off does not restore the original.
 	_, replacedLike := c.settings[caseSensitiveLike]
 	reusable := !replacedLike && !c.hasTemp() && !c.fenced() && (c.autocommit() || c.exec("ROLLBACK") == nil)
 	limit := p.memory.Load()

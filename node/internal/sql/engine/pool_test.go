@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// another returns a client with a new stream on the same server and database.
+// another returns a client with a new session on the same server and database.
 func (c *client) another() *client { return &client{t: c.t, server: c.server, task: c.task} }
 
 // application runs statements through a separate connection, as a local application would, and returns that
@@ -48,7 +48,7 @@ func waitFor(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// Two streams that share a pooled connection each see only their own state, also after moving to another node.
+// Two clients that share a pooled connection each see only their own state, even after moving to another node.
 func TestSessionsAreSeparate(t *testing.T) {
 	a := newClient(t)
 	b := a.another()
@@ -74,7 +74,9 @@ func TestSessionsAreSeparate(t *testing.T) {
 		moved.want(value, read)
 	}
 	a.want("", "PRAGMA case_sensitive_like = ON")
-	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')") // Only the built-in like function is deterministic.
+	// This index needs SQLite's built-in like function, which is deterministic. It fails if the other client's
+	// pragma has left a replacement function in the pooled connection.
+	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')")
 	b.want("", "DROP INDEX o")
 	a.baton = ""
 	a.want("1", "PRAGMA synchronous = OFF", "PRAGMA synchronous")
@@ -87,7 +89,7 @@ func TestSessionsAreSeparate(t *testing.T) {
 	b.want("2 -2000 wal", "SELECT count(*), (SELECT * FROM pragma_cache_size), (SELECT * FROM pragma_journal_mode) FROM t")
 }
 
-// Temporary objects last as long as their stream, and no other stream sees them.
+// Temporary objects last as long as the client's session, and no other client sees them.
 func TestTemporaryObjects(t *testing.T) {
 	for _, create := range []string{
 		"CREATE TABLE temp.x(v)", "CREATE VIEW temp.x AS SELECT 1", "CREATE TRIGGER temp.x AFTER DELETE ON t BEGIN SELECT 1; END",
@@ -142,7 +144,8 @@ func TestReplacedFile(t *testing.T) {
 	c.fails("SQLITE_CANTOPEN", "unable to open", "SELECT count(*) FROM t")
 }
 
-// A connection that has read while the file was fenced cannot write afterwards, so it must not be reused.
+// A connection is not reused if it has read the database while the header marked the file read-only (fenced).
+// Such a connection cannot write even after the mark is removed.
 func TestFencedConnection(t *testing.T) {
 	c := newClient(t)
 	mark := func(version byte) { // A write version above 2 makes SQLite treat the file as read-only.
@@ -247,8 +250,8 @@ func BenchmarkExecute(b *testing.B) {
 	}
 }
 
-// A commit is reported to the node even if the file at the path is not in WAL mode. Otherwise the client would
-// get a success that no quorum has confirmed.
+// The engine reports a commit to the node even if the database is not in WAL mode, where SQLite's WAL hook does
+// not count it. Otherwise the node would acknowledge the write without waiting for a quorum.
 func TestCommitWithoutWAL(t *testing.T) {
 	c := newClient(t)
 	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {

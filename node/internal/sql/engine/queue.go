@@ -8,12 +8,15 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// writeQueue orders the writers of one database. They take turns in order of arrival, so they do not poll
-// for SQLite's lock against each other, and they occupy none of the readers' slots while they wait.
+// writeQueue orders the writers of one database. They take turns in order of arrival, so they do not compete by
+// polling for SQLite's lock. A waiting writer does not count against the limit on concurrent reads.
 type writeQueue struct {
-	path  string
-	turn  chan struct{} // holds a value while a stream has the turn
-	users int           // requests in the queue, plus the stream that has the turn; guarded by Server.mu
+	path string
+	// turn is a lock for the right to write next. It holds a value while a client has that right.
+	turn chan struct{}
+	// users counts the references to the queue: one for each request that has joined it, and one for the client
+	// that currently may write. It is guarded by Server.mu.
+	users int
 }
 
 // startsAsWriter reports whether p contains a write before its first query, judging by keywords. It returns
@@ -83,8 +86,9 @@ func (r *request) releaseSlot() {
 	}
 }
 
-// joinQueue adds the request to its database's write queue and releases its reader slot. It returns false if
-// too many writers are queued, unless the request continues a transaction.
+// joinQueue adds the request to its database's queue of writers, and stops counting it against the limit on
+// concurrent reads. It returns false if too many writers are queued. A request that continues a transaction is
+// always accepted.
 func (r *request) joinQueue() bool {
 	if r.queue != nil {
 		return true
@@ -113,8 +117,9 @@ func (s *Server) leaveQueueLocked(q *writeQueue) {
 	}
 }
 
-// awaitTurn blocks until it is the stream's turn to write, for at most the busy timeout. If the server starts
-// draining meanwhile and the pipeline can be repeated on the next primary, it returns errNeedsPrimary.
+// awaitTurn blocks until it is this client's turn to write to the database, for at most the busy timeout. A
+// switchover or shutdown may start during the wait. In that case awaitTurn returns errNeedsPrimary, provided
+// that the request can be repeated on the next primary.
 func (r *request) awaitTurn() error {
 	if r.turn != nil {
 		return nil
@@ -146,7 +151,8 @@ func (r *request) waitInQueue() error {
 		draining = r.server.draining
 	}
 	start := time.Now()
-	// A client's busy timeout can be very long, so the time limit for writes applies as well.
+	// A client can set a very long busy timeout. Limit the wait to the time allowed for a write transaction, or
+	// to the default busy timeout if that is longer.
 	ctx, cancel := context.WithTimeout(r.ctx, min(chosen.busyTimeout(), max(defaultBusyTimeout, timeoutsFor(r.task, true, true).total)))
 	defer cancel()
 	select {
@@ -160,7 +166,7 @@ func (r *request) waitInQueue() error {
 	}
 }
 
-// yieldTurn passes the turn to the next writer unless the stream still holds SQLite's write lock.
+// yieldTurn lets the next queued writer proceed, unless this client still holds SQLite's write lock.
 func (r *request) yieldTurn() {
 	if r.conn == nil || !r.conn.writing() {
 		r.server.releaseTurn(r.stream)

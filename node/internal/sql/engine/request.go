@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// request is the execution of one pipeline on a stream.
+// request is one execution of a pipeline (a list of SQL requests) in a client's session.
 type request struct {
 	*stream
 	server *Server
@@ -19,16 +19,18 @@ type request struct {
 	task   worker.Task
 	cursor *cursor // nil unless this is a cursor request
 
-	slot       chan struct{} // the Server semaphore in which the request holds a slot, or nil
-	queue      *writeQueue   // the write queue that the request has joined, or nil
-	waited     time.Duration // how long the current statement has waited in the queue
-	stopWatch  func()        // stops ctx from interrupting the connection; nil if there is no connection
-	memory     *reservation
-	bytesLeft  int // bytes left before the response size limit
-	results    int // number of results for which memory is reserved
-	commits    int
-	oldTxn     bool // a transaction that an earlier pipeline started on this node is still open
-	cannotMove bool // the pipeline cannot be repeated elsewhere: it depends on this node's state, or is streaming
+	slot      chan struct{} // the Server semaphore in which the request holds a slot, or nil
+	queue     *writeQueue   // the write queue that the request has joined, or nil
+	waited    time.Duration // how long the current statement has waited behind other writers
+	stopWatch func()        // stops ctx from interrupting the connection; nil if no connection is being watched
+	memory    *reservation
+	bytesLeft int // bytes left before the response size limit
+	results   int // number of results for which memory is reserved
+	commits   int
+	oldTxn    bool // a transaction that an earlier request started on this node is still open
+	// cannotMove is set if the request cannot be repeated on another node, because it depends on this node's
+	// state or is streaming its response.
+	cannotMove bool
 }
 
 // do runs the requests of a pipeline in order. A failed request yields an error result and does not stop
@@ -48,8 +50,8 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 		results = append(results, hrana.Result{Type: "ok", Response: response})
 	}
 	if r.mustForwardWrites() && (r.inTransaction() && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		// The pipeline leaves a transaction open or SQL stored. Later requests may use either to write, so the
-		// whole pipeline must run on the primary.
+		// The client still has an open transaction, or SQL text that it saved with store_sql. Later requests
+		// may use either to write, so all of these statements must run on the primary instead.
 		return nil, errNeedsPrimary
 	}
 	return results, nil
@@ -103,17 +105,17 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 // open until the client ends it.
 func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) && !r.inTransaction() }
 
-// canMove reports whether the pipeline can be abandoned and repeated on the primary.
+// canMove reports whether the request can be aborted here and repeated from its start on the primary.
 func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
 
-// mustForwardWrites reports whether a write must abandon the pipeline on this follower, so that the node
-// reruns it on the primary. It is false for a client without write permission, who gets SQLite's read-only
-// error instead.
+// mustForwardWrites reports whether this node is a follower that must forward the request if it writes. The
+// node then repeats the whole request on the primary. The result is false if the request cannot be repeated, or
+// if the client lacks write permission. Such a write fails with a read-only error instead.
 func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
 
-// prepareError returns the error to report for a statement that could not be prepared. On a follower, if the
-// pipeline can be repeated, it returns errNeedsPrimary, because the primary may have a newer schema.
-// Otherwise it returns err.
+// prepareError returns the error to report for a statement that could not be prepared. That is normally err. On
+// a follower it is errNeedsPrimary, provided that the whole request can be repeated on the primary, which may
+// have a newer schema.
 func (r *request) prepareError(err error) error {
 	if r.task.Primary || !r.canMove() {
 		return err
@@ -121,9 +123,9 @@ func (r *request) prepareError(err error) error {
 	return errNeedsPrimary
 }
 
-// connect gives the stream a connection if it has none. The connection is writable only if the write argument
-// is true, this node is primary, and the client has write permission. An existing connection with the wrong
-// access mode is replaced, unless it holds a transaction or temporary objects.
+// connect gives the client an SQLite connection if it has none. A new connection is writable only if the write
+// argument is true, this node is primary, and the client has write permission. An existing connection with the
+// wrong access mode is replaced, unless it holds a transaction or temporary objects.
 func (r *request) connect(write bool) error {
 	write = write && r.task.Primary && r.task.Write
 	if r.conn != nil && r.conn.readonly == write && !r.needsConn() {
@@ -133,7 +135,8 @@ func (r *request) connect(write bool) error {
 		return nil
 	}
 	arrival := r.task.Arrival
-	if write { // A writer may have waited long in the queue, so check again whether the files were replaced.
+	// A writer may have been queued for a long time, so check again whether the database files were replaced.
+	if write {
 		arrival = 0
 	}
 	c, err := r.server.pool.get(r.path, write, arrival)
@@ -149,7 +152,7 @@ func (r *request) connect(write bool) error {
 	return nil
 }
 
-// watch lets the cancellation of the request interrupt the stream's connection.
+// watch arranges for the running statement to be interrupted if the request is canceled.
 func (r *request) watch() {
 	if r.conn != nil {
 		r.stopWatch = r.conn.watch(r.ctx)
@@ -163,7 +166,7 @@ func (r *request) unwatch() {
 	}
 }
 
-// disconnect returns the stream's connection to the pool, rolling back any open transaction.
+// disconnect returns the client's connection to the pool, rolling back any open transaction.
 func (r *request) disconnect() {
 	r.unwatch()
 	r.server.disconnect(r.stream)
@@ -200,11 +203,14 @@ func (r *request) reserve(n int) bool {
 	if r.memory.add(n) {
 		return true
 	}
-	if r.slot == r.server.running { // Let small reads pass while this one waits.
+	// This read is about to wait for memory. Try to give up its place among the running reads, so that small
+	// reads can run meanwhile.
+	if r.slot == r.server.running {
 		r.trySlot(r.server.large)
 	}
 	wait := memoryWait
-	if r.turn != nil { // Other writers are waiting for this request.
+	// Other writers may be queued behind this request, so wait no longer than a write transaction may be idle.
+	if r.turn != nil {
 		wait = min(wait, timeoutsFor(r.task, true, true).idle)
 	}
 	return r.memory.await(r.ctx, n, wait)
@@ -227,7 +233,7 @@ func (r *request) text(sql *string, id *int32) (string, error) {
 	return stored, nil
 }
 
-// store saves an SQL text for later requests in the stream.
+// store saves an SQL text, so that the client's later requests can refer to it by ID.
 func (r *request) store(q *hrana.Request) error {
 	if q.SQL == nil || q.SQLID == nil {
 		return &hrana.Error{Code: hrana.BadRequest, Message: "expected sql and sql_id"}
@@ -244,7 +250,7 @@ func (r *request) store(q *hrana.Request) error {
 	if r.texts == nil {
 		r.texts = map[int32]string{}
 	}
-	r.texts[*q.SQLID] = strings.Clone(*q.SQL) // The text may point into a large request body.
+	r.texts[*q.SQLID] = strings.Clone(*q.SQL) // Copy the text, because it may point into a large request body.
 	return nil
 }
 
@@ -264,6 +270,6 @@ func (r *request) describe(q *hrana.Request) (*hrana.Description, error) {
 	}
 	defer s.finalize()
 	d := &hrana.Description{Params: s.params(), Cols: s.cols, IsExplain: s.explain, IsReadonly: s.readonly}
-	// The names of the parameters are no longer than the SQL that contains them.
+	// The parameter names are part of the SQL text, so len(sql) serves as an upper bound on their total size.
 	return d, r.charge(colsSize(s.cols) + len(d.Params)*len(`{"name":null},`) + len(sql))
 }

@@ -16,23 +16,29 @@ type Server struct {
 	pool   pool
 	budget budget
 
-	running  chan struct{} // semaphore for reading requests
-	waiting  chan struct{} // semaphore for reading requests that wait to run
-	large    chan struct{} // semaphore for reading requests that left running to wait for memory
+	running chan struct{} // semaphore that limits the read requests that are running
+	waiting chan struct{} // semaphore that limits the read requests that are waiting to run
+	// large is a semaphore for read requests that had to wait for memory. They hold it instead of the running
+	// semaphore, so that other reads can run.
+	large    chan struct{}
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
 	draining chan struct{} // closed by drain, so that no new write transaction can start
 
-	mu        sync.Mutex               // guards the remaining fields
-	streams   map[string]*stream       // retained streams that no request is using, keyed by Baton.Stream
-	streaming map[string]chan struct{} // retained streams that a cursor is using; closed when the cursor ends
-	textBytes int                      // size of the SQL stored in streams
-	queues    map[string]*writeQueue   // keyed by path; only for databases that have writers
-	writers   int                      // requests in all queues
-	active    int                      // requests that drain waits for
+	mu sync.Mutex // guards the remaining fields
+	// streams holds the client sessions that the server retains between requests, keyed by stream ID. A session
+	// is removed while a request uses it.
+	streams map[string]*stream
+	// streaming has a channel for each retained client session that a cursor is using, keyed by stream ID. The
+	// channel is closed when the cursor ends.
+	streaming map[string]chan struct{}
+	textBytes int                    // total size of the SQL that the clients in streams have saved with store_sql
+	queues    map[string]*writeQueue // keyed by path; only for databases that have writers
+	writers   int                    // write requests that are running or queued, across all databases
+	active    int                    // requests in progress, which drain waits for before a switchover or shutdown
 }
 
-// NewServer returns a Server with no streams.
+// NewServer returns a Server that has no client sessions yet.
 func NewServer() *Server {
 	return &Server{running: make(chan struct{}, maxRunning), waiting: make(chan struct{}, maxWaiting),
 		large: make(chan struct{}, maxLarge), cursors: make(chan struct{}, maxCursors),
@@ -40,11 +46,12 @@ func NewServer() *Server {
 		streams: map[string]*stream{}, streaming: map[string]chan struct{}{}, queues: map[string]*writeQueue{}}
 }
 
-// Outcome is the result of a pipeline.
+// Outcome is the result of running a pipeline, the list of SQL requests in one client message.
 type Outcome struct {
-	Answer   *hrana.Answer // nil if Streamed is set
-	Entries  []byte        // for a cursor that was not streamed, the lines after the first
-	Streamed bool          // the whole response was written to the [Cursor]
+	Answer *hrana.Answer // nil if Streamed is set
+	// Entries holds the JSON lines of a buffered cursor response, without the header line.
+	Entries  []byte
+	Streamed bool // the whole response was written to the [Cursor]
 	Commits  int
 
 	memory reservation
@@ -53,8 +60,9 @@ type Outcome struct {
 // Release returns the response's memory to the server's budget. Call it once the response has been sent.
 func (o *Outcome) Release() { o.memory.release() }
 
-// Execute runs a pipeline. rows is used only for a cursor or a dump. Canceling ctx interrupts the pipeline.
-// An error, such as errNeedsPrimary, errBusy or errTooLong, means that the pipeline had no effect.
+// Execute runs a pipeline (a list of SQL requests). The rows argument is used only for a cursor request or a
+// dump. Canceling ctx interrupts the pipeline. An error, such as errNeedsPrimary, errBusy or errTooLong, means
+// that the pipeline had no effect.
 func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, rows Cursor) (*Outcome, error) {
 	s.pool.setMemory(t.Limits.Memory)
 	if t.Form == hrana.FormDump {
@@ -82,8 +90,8 @@ func (s *Server) Execute(ctx context.Context, t worker.Task, p *hrana.Pipeline, 
 	return out, nil
 }
 
-// Run is like Execute for a pipeline whose response is not sent anywhere. It returns the response and the number
-// of commits made.
+// Run is like Execute, for a caller that does not send the response to a client. It releases the response's
+// memory reservation immediately, and returns the response and the number of commits made.
 func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *hrana.Answer, commits int, err error) {
 	t.Form = hrana.FormPipeline
 	out, err := s.Execute(ctx, t, p, nil)
@@ -97,13 +105,17 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 // serve runs a pipeline and stores the response in out.
 func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error) {
 	s := r.server
-	s.addActive(1) // Count the request before it takes its stream. Otherwise drain could miss the stream's open transaction.
+	// Count the request before checkOut removes the client's session from the server. Otherwise drain could see
+	// neither the request nor the session's open transaction, and return too early.
+	s.addActive(1)
 	defer r.finish()
 	if r.stream, err = s.checkOut(r.ctx, p.Baton, r.task); err != nil {
 		return err
 	}
 	r.oldTxn = r.inTransaction()
-	r.cannotMove = !r.write && len(r.texts) > 0 // The primary would not find the stored SQL.
+	// A client without write permission can save SQL text on a follower with store_sql. Its requests then
+	// cannot be forwarded, because the primary does not have that text.
+	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
 		return err
@@ -124,15 +136,16 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.unwatch()
-	// Close the stream of a canceled request, because its client will not get the baton needed to continue.
+	// Close the session of a canceled request, because its client will not receive the token needed to continue
+	// it.
 	r.closed = r.closed || r.ctx.Err() != nil
 	answer.Baton = s.checkIn(r.stream, r.task)
 	out.Answer, out.Entries = answer, r.cursor.entries()
 	return nil
 }
 
-// admit blocks until the request may run, and reserves memory for its results. While a primary is draining,
-// admit returns errNeedsPrimary unless the request continues a transaction.
+// admit blocks until the request may run, and reserves memory for its results. While a primary is draining for
+// a switchover or shutdown, admit returns errNeedsPrimary unless the request continues a transaction.
 func (r *request) admit(p *hrana.Pipeline) error {
 	if err := r.schedule(p); err != nil {
 		return err
@@ -146,9 +159,11 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo resets the stream to its state before an abandoned pipeline, because the node may send the pipeline
-// here again. A stream that held a connection is dropped instead: its transaction has ended by now, and the
-// client's baton carries the session.
+// undo restores the client's session after a request was aborted to be repeated on the primary. The node may
+// send the same request here again, so the session must be as it was before.
+//
+// A session that held a connection is discarded instead, because its transaction has ended by now. Its settings
+// and counters can be rebuilt from the token that the client sends.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {
@@ -156,7 +171,8 @@ func (r *request) undo(before stream) {
 	}
 }
 
-// finish releases the request's slot and its place in the queue.
+// finish stops counting the request as active. It releases the request's semaphore slot and its place in the
+// queue of writers.
 func (r *request) finish() {
 	r.releaseSlot()
 	s := r.server
@@ -184,9 +200,9 @@ func (s *Server) isDraining() bool {
 	}
 }
 
-// drain makes the server refuse requests that would run as the primary, except those that continue an open
-// transaction. It blocks until no request is active and no transaction is open, or until ctx is canceled. It
-// does not wait for cursors that stream outside a transaction.
+// drain makes the server refuse requests that would run as the primary, except dumps and requests that continue
+// an open transaction. It blocks until no request is active and no transaction is open, or until ctx is
+// canceled. It does not wait for dumps, or for cursors that stream outside a transaction.
 func (s *Server) drain(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

@@ -12,8 +12,7 @@ import (
 )
 
 // session is the state of a client's connection. It is encoded in the baton, the token that the client sends
-// back with its next request. Any connection on any node can therefore continue a stream that has no open
-// transaction.
+// back with its next request. Any connection on any node can therefore restore this state.
 type session struct {
 	counters
 	settings    settings
@@ -23,8 +22,8 @@ type session struct {
 // counters holds the values of last_insert_rowid(), changes() and total_changes().
 type counters struct{ rowID, changes, total int64 }
 
-// setting describes a pragma that affects only the client's connection. initial is its value on a new
-// connection.
+// setting describes a pragma that affects only the client's connection. The initial field is the pragma's value
+// on a new connection.
 type setting struct{ name, initial string }
 
 // Settings that need special handling.
@@ -67,7 +66,8 @@ func (s settings) busyTimeout() time.Duration {
 	return defaultBusyTimeout
 }
 
-// parseBusyTimeout parses the value of PRAGMA busy_timeout. As in SQLite, an invalid value means zero.
+// parseBusyTimeout parses the value of PRAGMA busy_timeout, a decimal number of milliseconds. A value that is
+// invalid or out of range means zero.
 func parseBusyTimeout(value string) time.Duration {
 	ms, err := strconv.Atoi(value)
 	if err != nil || ms < 0 || ms > math.MaxInt32 {
@@ -76,14 +76,16 @@ func parseBusyTimeout(value string) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-// Keys of [hrana.Baton.State] other than the names of settings.
+// Keys under which [hrana.Baton.State] stores last_insert_rowid(), changes() and total_changes(). Its other
+// keys are pragma names.
 const (
 	keyRowID   = "r"
 	keyChanges = "c"
 	keyTotal   = "t"
 )
 
-// baton returns a new baton that carries the session as a list of key=value pairs.
+// baton returns a new baton, the token that the client sends back with its next request. The baton carries the
+// session as a list of key=value pairs.
 func (s session) baton(node string, transaction bool) hrana.Baton {
 	b := hrana.NewBaton(node, transaction, s.settings[foreignKeys] == "0")
 	var pairs []string
@@ -102,8 +104,8 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	return b
 }
 
-// sessionOf decodes the session from a baton. A client can alter its baton, so sessionOf drops settings with
-// an unknown name or an invalid value.
+// sessionOf decodes the session from a baton, the token that a client sends with its request. A client can
+// alter its baton, so sessionOf drops settings with an unknown name or an invalid value.
 func sessionOf(b hrana.Baton) (s session) {
 	for pair := range strings.SplitSeq(b.State, ",") {
 		key, value, _ := strings.Cut(pair, "=")
@@ -114,7 +116,9 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		case foreignKeys: // This key only means "on". "Off" is read from b.NoKeys below, the field that older releases use.
+		// Treat a foreign_keys entry as "on", whatever its value. If the pragma is off, b.NoKeys overrides the
+		// entry below. Older releases use that field.
+		case foreignKeys:
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:
 			i := slices.IndexFunc(knownSettings, func(known setting) bool { return known.name == key })

@@ -33,8 +33,8 @@ type stmt struct {
 	version C.int       // how often SQLite had recompiled the statement when cols was read
 	key     string      // the statement's key in the connection's cache; empty if it is not cached
 
-	// For DROP TABLE, dropped names the table. alsoWrites names another table whose rows the drop may change,
-	// if there is one.
+	// For DROP TABLE, the dropped field names the table. alsoWrites names another table whose rows the drop may
+	// change, if there is one.
 	dropped, alsoWrites string
 }
 
@@ -53,7 +53,8 @@ func newScript(sql string) (script, error) {
 // done reports whether the script contains no more statements.
 func (t script) done() bool { return len(skipSeparators(string(t[:len(t)-1]))) == 0 }
 
-// prepare compiles the first statement of text, which must have one, and returns the remaining text.
+// prepare compiles the first statement of text and returns the remaining text. It fails if there is no
+// statement.
 func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	c.checkSchema()
 	var (
@@ -77,13 +78,14 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	return s, text[min(int(used), len(text)-1):], nil
 }
 
-// checkSchema makes SQLite reload its cached schema if another connection has changed it. It runs once each
-// time a client gets the connection. SQLite notices changes when it runs a statement, but compiling against
-// an old schema can fail or describe the wrong columns. The check is skipped in a transaction, where it would
-// start the snapshot early.
+// checkSchema makes SQLite reload its cached schema if another connection has changed it. SQLite notices
+// changes when it runs a statement, but compiling against an old schema can fail or describe the wrong columns.
+// One successful check suffices until a client next gets the connection from the pool. The check is skipped in
+// a transaction, where it would start the snapshot early.
 func (c *conn) checkSchema() {
 	if !c.schemaChecked && c.autocommit() {
-		// If the schema cannot be read, the client's statement reports the same error.
+		// An error need not be returned here. If the schema cannot be read, the client's own statement fails in
+		// the same way.
 		c.schemaChecked = c.exec("SELECT 1 FROM main.sqlite_schema LIMIT 0") == nil
 	}
 }
@@ -126,7 +128,7 @@ func (c *conn) prepareCached(sql string) (*stmt, error) {
 			break
 		}
 	}
-	s.key = strings.Clone(sql) // sql may point into a large request body
+	s.key = strings.Clone(sql) // Copy sql, because it may point into a large request body.
 	c.cache[s.key] = s
 	return s, nil
 }
@@ -176,7 +178,7 @@ func (s *stmt) readCols() {
 }
 
 // bind binds the positional arguments of q and then its named arguments. It rejects surplus and missing
-// arguments.
+// arguments, with one exception: if q has named arguments, an unnamed parameter without an argument stays NULL.
 func (s *stmt) bind(q *hrana.Stmt) error {
 	if len(q.Args) > s.paramCount {
 		return fmt.Errorf("%d arguments for %d parameters", len(q.Args), s.paramCount)
@@ -241,8 +243,8 @@ func (s *stmt) bindValue(at int, v hrana.Value) error {
 	return nil
 }
 
-// step advances to the next row and reports whether there is one. If want is set, the same cgo call also
-// fetches the row's values, which [stmt.row] then returns.
+// step advances to the next row and reports whether there is one. If the want argument is true, the same cgo
+// call also fetches the row's values, which [stmt.row] then returns.
 func (s *stmt) step(want bool) (bool, error) {
 	switch rc := C.statement_step(s.c.c, s.s, cBool(want)); rc {
 	case codeRow, codeDone:
@@ -268,10 +270,11 @@ func (s *stmt) abort() {
 	}
 }
 
-// cell is a column of the current row. It is valid until the connection's next step.
+// cell is a column of the current row. It is valid until the statement is reset, or any statement on the
+// connection is stepped.
 type cell struct{ c C.struct_cell }
 
-// row returns the row that the last step has read.
+// row returns the row that the last call to [stmt.step] fetched.
 func (s *stmt) row() []cell {
 	return unsafe.Slice((*cell)(unsafe.Pointer(s.c.c.cells)), s.c.c.columns)
 }
@@ -309,8 +312,9 @@ func (v *cell) size() int {
 	return around
 }
 
-// query runs the engine's own query and passes each row to a callback, which may run further queries. Unlike
-// a client's query, it passes on text that is not UTF-8.
+// query runs SQL that comes from the engine rather than from a client, and passes each row to a callback. The
+// callback may run further queries. Unlike a client's query, the result may contain text that is not valid
+// UTF-8.
 func (c *conn) query(sql string, each func(row []any) error) error {
 	s, err := c.prepareSingle(sql)
 	if err != nil {

@@ -9,29 +9,36 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// stream is the state of one client across its requests, like a connection. Only the request that checked it
-// out of the [Server] may use it.
+// stream is the state of one client across its requests, like a database connection. While a request has
+// checked the stream out of the [Server], only that request may use it.
 type stream struct {
-	session        // Its counters and settings may be stale while conn is set; save copies them from conn.
-	path    string // path of the database file
-	write   bool   // the client has write permission
-	texts   map[int32]string
-	closed  bool
+	// session may be stale while conn is set, because the connection then has the current counters and
+	// settings. The save method copies them here.
+	session
+	path   string // path of the database file
+	write  bool   // the client has write permission
+	texts  map[int32]string
+	closed bool
 
-	conn  *conn       // non-nil during a request, and between requests if needsConn is true
-	turn  *writeQueue // the write queue in which it is this stream's turn to write, or nil
-	begun time.Time   // when the transaction started or acquired the write lock
+	// conn is the client's SQLite connection, or nil. A request gets one when it needs one. Between requests,
+	// it is retained only for an open transaction or temporary objects.
+	conn *conn
+	// turn is the database's queue of writers while this client is the one allowed to write, and nil otherwise.
+	turn *writeQueue
+	// begun is the time from which the time limit is measured: the start of the transaction, or of its first
+	// write once it has written.
+	begun time.Time
 
 	// lost is the error that explains why the transaction was aborted, or nil. Until the client acknowledges
-	// the loss, usually with ROLLBACK, the stream rejects statements. They would otherwise be committed one by
-	// one.
+	// the abort, usually with ROLLBACK, its statements fail with this error (see rolledBack for exceptions).
+	// The rest of the transaction would otherwise be committed one statement at a time.
 	lost *hrana.Error
-	// rolledBack says that SQLite itself aborted the transaction. As on a local connection, the client may then
-	// also run queries and BEGIN a new transaction.
+	// rolledBack is set if SQLite itself aborted the transaction. As on a local connection, the client may then
+	// run queries or BEGIN a new transaction without sending ROLLBACK first.
 	rolledBack bool
 
-	// The remaining fields describe a stream that the server retains between requests.
-	id        string      // the key in Server.streams, from the baton
+	// The remaining fields are used when the server retains this client's state between requests.
+	id        string      // the key in Server.streams; the client sends it back with its next request
 	expiry    *time.Timer // fires when the stream has been idle too long
 	idleSince time.Time
 	textBytes int
@@ -54,8 +61,9 @@ func (st *stream) save() {
 	}
 }
 
-// disconnect returns a stream's connection to the pool, rolling back any open transaction, and then lets the
-// next writer proceed. In this order the next writer gets the same connection, whose page cache is current.
+// disconnect returns a client's connection to the pool, rolling back any open transaction, and then lets the
+// next writer proceed. In this order, the next writer can reuse the same connection, whose page cache is
+// current.
 func (s *Server) disconnect(st *stream) {
 	if st.conn != nil {
 		st.save()
@@ -65,12 +73,16 @@ func (s *Server) disconnect(st *stream) {
 	s.releaseTurn(st)
 }
 
-// checkOut returns the stream that a client's baton (stream handle) refers to. The caller has exclusive use
-// of the stream until [Server.checkIn] or [Server.putBack]. An empty or unknown baton gets a new stream with the
-// session that the baton carries. If an unknown baton says that a transaction was open, the new stream reports
-// that transaction as lost.
+// checkOut returns the stream (one client's state) that a baton refers to. A baton is the token that the client
+// received with its previous response. The caller has exclusive use of the stream until [Server.checkIn] or
+// [Server.putBack].
 //
-// If a cursor is still using the stream, checkOut waits for it to end. It returns errBusy if that takes too long.
+// If the server does not have the stream, checkOut creates one from the settings and counters encoded in the
+// baton, if any. If the baton shows that a transaction was open, the new stream reports that transaction as
+// lost.
+//
+// If a cursor is still using the stream, checkOut waits for it to end. It returns errBusy if that takes too
+// long.
 func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*stream, error) {
 	if text == "" {
 		return &stream{path: t.Path, write: t.Write}, nil
@@ -95,13 +107,16 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 				"unless an earlier COMMIT got no response; send ROLLBACK, and retry the whole transaction")
 		}
 	case st.conn != nil && !st.inTransaction() && (st.conn.discard.Load() || st.conn.files != statFiles(st.path)):
-		s.disconnect(st) // The file was replaced or forgotten, so drop the connection and its temporary objects.
+		// The database files were replaced, or the connection is marked for closing, for example by
+		// [Server.Forget]. Drop the connection and its temporary objects.
+		s.disconnect(st)
 	}
 	return st, nil
 }
 
-// take removes a retained stream from the server and returns it, or nil if none matches id and t. If a cursor
-// is using the stream, take also returns a channel that is closed when the cursor ends.
+// take removes a retained stream (one client's state) from the server and returns it. The stream is nil if none
+// has the given ID and the task's path and write permission. If a cursor is using the stream, take instead
+// returns a channel that is closed when the cursor ends.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,16 +134,17 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn ends a request's use of st and returns the baton for the next request, or nil if the stream is
-// closed. The server retains the stream only if it has state that the baton cannot carry.
+// checkIn ends a request's use of st. It returns the baton, the token that the client must send with its next
+// request, or nil if st is closed. The server retains st only if it has state that the baton cannot carry.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// A baton that names a node routes the next request to that node. Name this node if it retains the stream,
-	// or if the client has changed rows, so that the client reads its own writes.
+	// The token returned to the client (the baton) can name the node that should get the next request. Name
+	// this node if it retains the client's state. Also name it if the client has changed rows, so that the
+	// client reads its own writes.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -142,7 +158,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack ends a request's use of st without changing the stream's baton.
+// putBack ends a request's use of st. Unlike [Server.checkIn], it issues no new token (baton), so the client
+// continues with the one that it has.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -150,7 +167,9 @@ func (s *Server) putBack(st *stream, t worker.Task) {
 	}
 }
 
-// settle releases the connection and the turn to write, unless the stream needs them between requests.
+// settle releases the resources that st does not need between requests. It returns the connection to the pool,
+// unless st is still open and has a transaction or temporary objects. It lets the next writer proceed, unless
+// st still holds the write lock.
 func (s *Server) settle(st *stream) {
 	if st.closed || !st.needsConn() {
 		s.disconnect(st)
@@ -162,7 +181,9 @@ func (s *Server) settle(st *stream) {
 	}
 }
 
-// retain stores st until its next request or its timeout, and evicts other streams to stay within the limits.
+// retain stores a client's state in the server until the client's next request or an idle timeout. To stay
+// within the limits on open connections, retained clients and saved SQL, it may take the connection or the
+// state of an idle client away.
 func (s *Server) retain(st *stream, t worker.Task) {
 	live := streamTTL
 	if st.inTransaction() {
@@ -198,10 +219,10 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked returns the stream that must give up its connection if retaining added has taken their
-// number above maxOpen, and nil otherwise. It chooses the stream that has been idle longest, preferring
-// read-only connections. Streams with the write lock are exempt: there is at most one per database, and their
-// timeout is short.
+// excessConnLocked enforces maxOpen, the limit on connections held by idle clients, after the given stream was
+// retained. It returns the stream that must give up its connection, or nil if the limit is not exceeded. It
+// chooses the stream that has been idle longest, preferring read-only connections. Streams with the write lock
+// are exempt: there is at most one per database, and their timeout is short.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }
 	if !counts(added) || len(s.streams) <= maxOpen {
@@ -232,9 +253,9 @@ func (s *Server) oldestLocked(match func(*stream) bool) (oldest *stream) {
 	return oldest
 }
 
-// abandon marks a retained stream's transaction, if any, as lost. It moves the stream's connection and its
-// turn in the write queue to the returned value. The caller passes that value to [Server.disconnect] after
-// unlocking the server.
+// abandon takes the connection away from an idle client, and marks its open transaction, if any, as aborted. It
+// returns a placeholder stream that holds the connection and the client's place in the queue of writers. To
+// release both, the caller unlocks the server and passes the placeholder to [Server.disconnect].
 func (st *stream) abandon(code, why string) stream {
 	if st.inTransaction() {
 		st.markLost(code, why)
@@ -244,14 +265,14 @@ func (st *stream) abandon(code, why string) stream {
 	return held
 }
 
-// expire runs when a stream has been idle for too long. It rolls back the stream's transaction, or forgets the
-// stream if it has none.
+// expire runs when a client has been idle for too long. It rolls back the client's open transaction. If there
+// is none, it discards the client's state.
 func (s *Server) expire(id string, since time.Time, after time.Duration) {
 	s.mu.Lock()
 	st := s.streams[id]
 	if st == nil || !st.idleSince.Equal(since) {
 		s.mu.Unlock()
-		return // A request has used the stream since the timer was set.
+		return // The stream has been used or evicted since the timer was set.
 	}
 	s.removeLocked(st)
 	open := st.inTransaction()

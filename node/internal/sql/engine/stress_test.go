@@ -52,8 +52,8 @@ func TestConcurrentTransactions(t *testing.T) {
 	}
 }
 
-// randomTransaction inserts two rows on a new stream, with a random disturbance between them, and reports
-// whether the commit was acknowledged.
+// randomTransaction inserts two rows in one transaction of a new session, with a random disturbance between
+// them. It reports whether the commit was acknowledged.
 func (c *client) randomTransaction(random *rand.Rand) bool {
 	baton := ""
 	send := func(ctx context.Context, sql string) (ok bool) {
@@ -88,6 +88,8 @@ func (c *client) randomTransaction(random *rand.Rand) bool {
 	case 4:
 		send(ctx, "SELECT zeroblob(100000)")
 	}
-	send(ctx, insert) // This must not commit on its own if the transaction was lost.
+	// If the disturbance above aborted the transaction, this insert must fail instead of committing in
+	// autocommit mode.
+	send(ctx, insert)
 	return send(ctx, "COMMIT")
 }

@@ -18,8 +18,8 @@ func DecodePipeline(body []byte) (*hrana.Pipeline, error) {
 	return hrana.FormPipeline.Read(body)
 }
 
-// decodeSimple is the fast path for pipelines whose requests hold at most one statement each. It returns
-// false for input that it does not support, or that is invalid.
+// decodeSimple is the fast path of DecodePipeline. It handles simple requests such as "execute" and "close",
+// but not batches or scripts. It returns false for input that is unsupported or invalid.
 func decodeSimple(body []byte) (*hrana.Pipeline, bool) {
 	d, p := decoder{rest: body}, new(hrana.Pipeline)
 	for o := d.object(); o.next(); {
@@ -184,7 +184,9 @@ func (d *decoder) number() float64 {
 // text reads a string. The result may refer to the input.
 func (d *decoder) text() []byte {
 	d.expect('"')
-	var decoded []byte // the text before d.rest, if the string has escape sequences
+	// decoded holds the string's content up to and including the latest escape sequence. It stays nil if the
+	// string has none.
+	var decoded []byte
 	for i := 0; i < len(d.rest) && d.rest[i] >= ' '; {
 		switch d.rest[i] {
 		case '"':
@@ -231,7 +233,7 @@ type members struct {
 	end     byte // the closing bracket
 	started bool
 	key     []byte // name of the current field
-	seen    uint8  // bit set of the fields passed to once
+	seen    uint8  // bit set in which [members.once] records the fields that have occurred
 }
 
 func (d *decoder) object() members {
@@ -259,8 +261,9 @@ func (m *members) next() bool {
 	return !m.d.failed
 }
 
-// once fails the decoder if a field occurs twice in the object. field is a number from 0 to 7 that the caller
-// assigns. Repeated fields are left to encoding/json, which merges their values.
+// once records that a field has occurred in the object, and marks the decoder as failed if the field is a
+// repeat. The message is then decoded by encoding/json, which can merge the values of repeated fields. The
+// caller assigns each field a number from 0 to 7.
 func (m *members) once(field uint8) {
 	if m.seen&(1<<field) != 0 {
 		m.d.fail()

@@ -19,7 +19,8 @@ func EncodeAnswer(form hrana.Form, a *hrana.Answer, entries []byte) ([]byte, err
 	return form.Write(a, entries)
 }
 
-// encodeSimple encodes the response to a pipeline. It returns false if a cannot be encoded.
+// encodeSimple is the fast path of EncodeAnswer. It returns false if it cannot produce the same bytes as
+// encoding/json.
 func encodeSimple(a *hrana.Answer) ([]byte, bool) {
 	e := encoder{b: make([]byte, 0, estimateSize(a))}
 	e.optional(`{"baton":`, a.Baton)

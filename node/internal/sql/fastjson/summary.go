@@ -6,19 +6,23 @@ import (
 	"strconv"
 )
 
-// Summary holds the properties of a pipeline that a node needs to route it.
+// Summary holds the properties of a pipeline (a client's list of SQL requests) that a node needs to route it.
 type Summary struct {
 	Baton string
-	Seen  uint64 // highest replication_index (a position that the client has already seen) in the pipeline, or 0
+	// Seen is the highest transaction ID that the client says it has seen, or 0. It comes from the request's
+	// replication_index fields.
+	Seen uint64
 	// Writes reports that a statement looks like a write. It is only a hint: SQLite decides when the statement
 	// is prepared.
 	Writes bool
-	// Values is the approximate number of JSON values, which determines the memory needed to decode the pipeline.
+	// Values is the approximate number of JSON values, which determines the memory needed to decode the
+	// request.
 	Values int
 }
 
-// Summarize scans a pipeline without building its requests, so its memory use does not depend on their
-// number. It does not validate the JSON; the summary of an invalid pipeline is arbitrary.
+// Summarize scans a pipeline (a JSON list of SQL requests) without building the requests, so its memory use
+// does not depend on their number. It does not validate the JSON; the summary of an invalid pipeline is
+// arbitrary.
 func Summarize(body []byte) (s Summary) {
 	depth := 0
 	var key []byte // name of the field whose value comes next, or nil
@@ -87,6 +91,8 @@ func unquote(b []byte) []byte {
 		return text
 	}
 	var text string
-	_ = json.Unmarshal(b, &text) // The worker reports malformed JSON.
+	// Ignore the error. The SQL worker process decodes the whole request later, and reports malformed JSON
+	// then.
+	_ = json.Unmarshal(b, &text)
 	return []byte(text)
 }
