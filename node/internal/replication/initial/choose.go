@@ -15,12 +15,12 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose selects one node's files for all new databases whose files the hosts are still comparing. The node
-// is given by name or ID, and the primary then switches over to it. Choose returns once those files have
-// become the cluster's databases.
+// Choose resolves the case in which the hosts may have different existing files for a new database. It selects
+// the files of one node, given by name or ID, for every database that awaits this decision. The primary then
+// switches over to that node. Choose returns once those files have become the cluster's databases.
 //
-// It returns nil immediately if no comparison is pending, or if the node is unknown, is down or cannot become
-// primary.
+// It does nothing and returns nil if no decision is pending, or if the node is unknown, is down or cannot
+// become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -29,26 +29,28 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 		return nil
 	case m.ID == f.Cluster.Self():
 		return f.chooseOwn(ctx)
-	// Return no error: the caller attempts the switchover next, which reports that the node is down.
+	// The node that the operator chose is down. Return no error, because the caller next attempts a switchover
+	// to that node and reports the failure then.
 	case !f.Cluster.Alive(m.ID):
 		return nil
-	// Skip the request if no comparison is pending. A witness cannot know that, so it always sends it.
+	// Skip the RPC to the chosen node if no new database is waiting for the choice of its initial file. A
+	// witness stores no databases and cannot tell, so it always sends the RPC.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
 	return f.call(ctx, m.ID, methodChoose, member.Empty{}, nil)
 }
 
-// comparing reports whether the hosts' files of a database are being compared. It also returns true if that
-// state cannot be read.
+// comparing reports whether the hosts are still comparing their existing files to choose the initial content of
+// the new database d. It also returns true if the stored record of that comparison cannot be read.
 func comparing(d *database.Database) bool {
 	c, err := d.Comparison()
 	return c != nil || err != nil
 }
 
-// chooseOwn selects this node's files for the new databases whose files the hosts are still comparing, and
-// waits until those comparisons end. It skips a database for which several hosts have files but this node has
-// none.
+// chooseOwn selects this node's file as the initial content of each new database whose content is still
+// undecided, and waits until the decisions are made. It skips a database for which several hosts have files but
+// this node has none.
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {

@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// host is one member that stores databases, as the primary sees it during a comparison.
+// host describes one member that stores databases. The primary collects one per member to decide whose existing
+// file becomes a new database.
 type host struct {
 	id, name string
 	self     bool
@@ -18,23 +19,29 @@ type host struct {
 	report
 }
 
-// Holder identifies another host whose file is to become the cluster's database. That host must become
-// primary first. The zero value means that there is no such host.
+// Holder identifies another host whose existing SQLite file was selected as the initial content of a new
+// database. That host must become primary before replication can start. The zero value means that there is no
+// such host.
 type Holder struct {
-	ID     string
-	Chosen bool // the operator chose this host
+	ID string
+	// Chosen is set if the operator selected this host's file as the initial content of the database.
+	Chosen bool
 }
 
-// verdict is the outcome of comparing the hosts' files. The zero value lets the primary proceed with its
-// own file.
+// verdict is the decision about which host's existing file becomes a new database. The zero value lets the
+// primary proceed with its own file.
 type verdict struct {
-	source   Holder
-	wait     string // Why no host's file can become the database yet, and what the operator can do about it.
-	conflict bool   // the files differ, so waiting does not help
+	source Holder
+	// wait explains why the new database's initial file cannot be selected yet, and what the operator can do.
+	// It is empty if nothing blocks the selection.
+	wait string
+	// conflict is set if the hosts have different files for the new database, so the operator must choose one.
+	conflict bool
 }
 
-// decide selects the file that the cluster starts from. The pending argument is nil unless a comparison is
-// in progress. Hosts that have not joined or responded block the decision only during a comparison.
+// decide selects the host whose existing file becomes the initial content of a new database. If the pending
+// argument is not nil, the decision waits until all hosts have joined and responded, or until the operator
+// chooses a host.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -44,7 +51,8 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// Any choice by the operator ends the wait for absent hosts, even if the chosen host has no file.
+	// Once the operator has chosen a host to supply the new database, stop waiting for absent hosts. This
+	// applies even if the chosen host has no file for this database.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {
@@ -67,13 +75,14 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	return verdict{source: Holder{ID: holders[best].id}}
 }
 
-// withRows returns the hosts that have a file with rows.
+// withRows returns the hosts whose existing file for the new database contains rows.
 func withRows(hosts []host) []host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
 }
 
-// incomplete returns why the comparison must wait for a host that has not joined or responded. It returns
-// "" if there is no such host or pending is nil.
+// incomplete returns a message if the primary cannot compare all hosts' files yet, because a host has not
+// joined or responded. It returns "" if no host is missing. It also returns "" if the pending argument is nil,
+// which means that no comparison is in progress.
 func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	if pending == nil {
 		return ""
@@ -89,7 +98,8 @@ func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	return ""
 }
 
-// describe lists the files, newest first, each with the command that chooses it.
+// describe lists the hosts' conflicting files for the operator, newest first. Each entry says how to make that
+// file the cluster's database.
 func describe(files []host) string {
 	slices.SortStableFunc(files, func(a, b host) int { return b.File.Modified.Compare(a.File.Modified) })
 	var all []string

@@ -33,7 +33,7 @@ func TestDecide(t *testing.T) {
 	for _, tt := range []struct {
 		files        string
 		recorded     *dbfile.Comparison
-		chosen       int // number of the host that the operator chooses
+		chosen       int // 1-based number of the host whose file the operator chooses, or 0 for none
 		source, wait string
 	}{
 		{files: "---", recorded: bootstrap},
@@ -45,7 +45,9 @@ func TestDecide(t *testing.T) {
 		{files: "--", recorded: bootstrap, wait: "2 of 3 hosts have joined"},
 		{files: "aa?", recorded: bootstrap, wait: "node n3: it does not respond"},
 		{files: "a-?", recorded: several, wait: "node n3: it does not respond"},
-		{files: "a-?"}, // a host that is down does not delay a new database
+		// The third host does not respond. No comparison of files is in progress, so the primary does not wait
+		// for it.
+		{files: "a-?"},
 		{files: "a-b", wait: "n3 has 12288 bytes, modified 2026-03-03 12:00:00 UTC (lsnode switchover --to n3); " +
 			"n1 has 4096 bytes, modified 2026-03-01 12:00:00 UTC (lsnode switchover --to n1)"},
 		{files: "aB", wait: "it cannot become primary"},
@@ -66,7 +68,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A new primary learns from the other hosts' stored state that their files are still being compared.
+// A new primary continues an unfinished choice of a database's initial file, even if only another host has
+// stored a record of it.
 func TestMergeUsesOtherRecords(t *testing.T) {
 	hosts := hostsOf("a-?")
 	hosts[1].Pending = &dbfile.Comparison{Bootstrap: true, Hosts: 3}

@@ -1,18 +1,22 @@
-// Package initial decides which host's file becomes a new database. Before the primary adopts a file, it asks every
-// host whether it has a file with rows:
+// Package initial decides which host's existing SQLite file becomes the initial content of a new database.
+// Before the primary adopts a file (starts replicating it), it asks every host whether it has a file with rows.
+// The result depends on how many hosts do:
 //
-//	no host, or one       that host's file is adopted, and that host becomes primary if necessary
-//	several, all equal    one is adopted, and the others become replicas without a transfer
-//	several, different    none is adopted until the operator chooses with "lsnode switchover --to NODE"
+//	none                the primary proceeds with its own file
+//	one                 that host's file is adopted, and that host becomes primary if necessary
+//	several, all equal  one file is adopted, and the others become replicas without a transfer
+//	several, different  no file is adopted until the operator chooses with "lsnode switchover --to NODE"
 //
 // Invariants:
 //   - A file that is compared is write-locked and unchanged until the decision. The lock ends with the process;
 //     the file is read again after a restart.
-//   - During bootstrap, and once several files were seen, every host must respond. The hosts record that durably, so a
-//     restart or failover does not let the remaining files win. Otherwise a host that is down does not delay a new
+//   - During bootstrap, and once several files were seen, the primary waits until every host responds or the
+//     operator chooses. The hosts record this state durably, so that a restart or failover cannot leave an
+//     absent host's file out of the comparison. In all other cases, a host that is down does not delay a new
 //     database.
-//   - Only an explicit switchover is a choice. A failover or a handover at shutdown is not.
-//   - A file that was not chosen is renamed, never deleted.
+//   - The operator chooses a file by requesting a switchover to its host, or by registering the file. A
+//     failover or a handover at shutdown is not a choice.
+//   - A differing file that was not chosen is renamed, never deleted.
 package initial
 
 import (
@@ -33,21 +37,26 @@ import (
 )
 
 const (
-	callTimeout = 5 * time.Second // Timeout of a request that reads no more than a file's schema.
-	// Timeout of a request that reads the whole file. The host keeps reading after the timeout.
+	// callTimeout limits a request that does not make a host read its whole database file.
+	callTimeout = 5 * time.Second
+	// readTimeout limits a request that makes a host read its whole database file to compute the checksum.
+	// After a timeout the host continues reading, so that a later request can get the result.
 	readTimeout = time.Minute
 )
 
-// Files compares the hosts' existing files of a new database while this node is primary. On other nodes it
-// responds to the primary's requests. It is safe for concurrent use.
+// Files decides which host's existing SQLite file becomes the initial content of a new database. On the primary
+// it compares the hosts' files. On other nodes it responds to the primary's requests. It is safe for concurrent
+// use.
 type Files struct {
 	*role.Roles
 	ctx     context.Context // canceled by Close
 	cancel  context.CancelFunc
 	reading sync.Map // names of the databases whose file is being read for a request
 
-	mu     sync.Mutex
-	chosen map[string]int // Number of running operator commands that choose this host's file, by database. Guarded by mu.
+	mu sync.Mutex
+	// chosen counts, by database, the running operator commands that select this host's file as the database's
+	// initial content. Guarded by mu.
+	chosen map[string]int
 }
 
 // New returns a Files for this node.
@@ -56,15 +65,16 @@ func New(r *role.Roles) *Files {
 	return &Files{Roles: r, ctx: life, cancel: cancel, chosen: map[string]int{}}
 }
 
-// Close stops reading files. f may be nil.
+// Close cancels any reading of database files that other nodes have requested. f may be nil.
 func (f *Files) Close() {
 	if f != nil {
 		f.cancel()
 	}
 }
 
-// Expect records that each locally configured database must wait for the files of the given number of
-// hosts, if that is more than one. A node calls it just before it bootstraps a cluster.
+// Expect makes each locally configured database wait until the given number of hosts have joined, so that their
+// existing files can be compared before one is replicated. It does nothing for a single host. A node calls it
+// just before it bootstraps a cluster.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -76,9 +86,10 @@ func (f *Files) Expect(hosts int) error {
 	return nil
 }
 
-// Compare runs one round of the file comparison for a database of which this primary has no log. It returns
-// an error while no file may be adopted. If it returns a non-zero Holder, that host must become primary.
-// Otherwise this node may proceed.
+// Compare makes one attempt to decide which host's existing file becomes the initial content of a database. The
+// primary calls it while it has no transaction log for that database. Compare returns an error if the decision
+// must wait, for example because the files differ. If it returns a non-zero Holder, that host must become
+// primary. Otherwise this node may proceed.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
 	own, err := d.Comparison()
 	if err != nil {
@@ -101,13 +112,15 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// Blocking keeps the primary from reporting itself as writable. Set it only for a cluster's first
-	// databases, because a database that is added later must not take the others out of service.
+	// The Blocking field stops the primary from reporting itself as writable while this database is undecided.
+	// Set it only during bootstrap or if no database is registered yet. A database that is added later must not
+	// take the others out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// Another host must become primary and will repeat the comparison then. Send nothing to the other hosts, so
-		// that their status keeps showing why they wait.
+		// Another host's file was selected, so that host must become primary and then compare the files again.
+		// Do not announce this outcome, so that the other hosts' status keeps showing why the database is not
+		// available yet.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -118,7 +131,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 }
 
 // adoptedElsewhere handles a database that an earlier primary started replicating and that this node has not
-// received. If the hosts were comparing their files, the earlier primary's file counts as the chosen one.
+// received. The hosts may still have a record that they are choosing among their existing files for it. In that
+// case, the file that the earlier primary replicated wins.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -130,8 +144,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// Pass a lookup that never matches, so that this node's own file is renamed instead of reused. The
-	// database is then fetched from the host that has its log.
+	// ResolveComparison reuses this node's file if the lookup finds its checksum, and renames the file
+	// otherwise. Force the rename with a lookup that finds nothing. The database is then fetched from the host
+	// that has its log.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
@@ -149,8 +164,8 @@ func (f *Files) hosts() (all []host) {
 // eligible reports whether a member can become primary.
 func eligible(m state.Node) bool { return !m.Witness && !m.Nonvoter && !m.NoPromote }
 
-// requestReports sends a request to the selected hosts concurrently, and stores each response or error in
-// hosts.
+// requestReports concurrently asks the selected hosts to describe their database file. It stores each response
+// or error in the hosts slice.
 func (f *Files) requestReports(ctx context.Context, hosts []host, r request, selected func(host) bool) {
 	timeout := callTimeout
 	if r.Freeze {
@@ -177,8 +192,8 @@ func (f *Files) requestReports(ctx context.Context, hosts []host, r request, sel
 	}
 }
 
-// announce sends the outcome of a comparison to the other hosts. The next call of Compare sends it again,
-// so failures are only logged.
+// announce sends the other hosts the outcome of comparing their files for a new database. Failures are only
+// logged. While the decision is pending, each call of Compare announces it again.
 func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -198,9 +213,9 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 
 var errUnreachable = errors.New("it does not respond")
 
-// call sends an RPC to a member, and fails if the member is not alive. If the member runs an earlier
-// version without that method, call returns nil and does not fill in the response, so the member counts as
-// having no file.
+// call sends an RPC to a member, and fails if the member is not alive. If the member runs an earlier version
+// without that method, call returns nil and leaves the response empty. Such a member therefore appears to have
+// no existing file for a new database.
 func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
 	if !f.Cluster.Alive(id) {
 		return errUnreachable
@@ -219,8 +234,9 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge combines the comparison state that each host has stored with the files that the hosts report now.
-// It returns nil if no host has such state and at most one has a file with rows.
+// merge returns the state of the choice among the hosts' existing files for a new database. It combines the
+// state that each host has stored with the files that the hosts report now. It returns nil if no host has
+// stored any state and at most one has a file with rows.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several
@@ -240,7 +256,8 @@ func merge(hosts []host) *dbfile.Comparison {
 	return &c
 }
 
-// err returns the error that status shows for an outcome, or nil if a file can be adopted.
+// err returns the error that the status shows while a new database's initial file cannot be selected, or nil if
+// nothing blocks the selection.
 func (o outcome) err() error {
 	if o.Wait == "" {
 		return nil

@@ -11,25 +11,32 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// The node-to-node methods. Earlier versions know none of them.
+// Names of the node-to-node RPCs that choose a new database's initial file. Earlier lsnode versions do not
+// serve them.
 const (
 	methodReport  = "node.initial.report"
 	methodOutcome = "node.initial.outcome"
 	methodChoose  = "node.initial.choose"
 )
 
-// request asks a host to describe its file of a database.
+// request asks a host whether it has an existing SQLite file for a new database. The response is a report.
 type request struct {
 	Database string `json:"database"`
-	Freeze   bool   `json:"freeze,omitempty"` // lock the file, if it has rows, and describe it in the response
+	// Freeze asks the host to write-lock its database file and report the file's size, modification time and
+	// checksum. It has no effect on a file without rows.
+	Freeze bool `json:"freeze,omitempty"`
 }
 
-// report is a host's description of its file of a database.
+// report is a host's response to the primary about the host's existing file for a new database.
 type report struct {
-	Logged bool `json:"logged,omitempty"` // the host has a log of the database
-	Rows   bool `json:"rows,omitempty"`   // the host has no log, but a file with rows
-	Chosen bool `json:"chosen,omitempty"` // an operator's command that chooses this host is running
-	// Set if the request asked to lock the file and the file has rows.
+	Logged bool `json:"logged,omitempty"` // the host already has a transaction log for the database
+	// Rows is set if the host's database file contains rows and is not replicated yet.
+	Rows bool `json:"rows,omitempty"`
+	// Chosen is set while an operator command is selecting this host's file as the initial content of the
+	// database.
+	Chosen bool `json:"chosen,omitempty"`
+	// File holds the size, modification time and checksum of the host's database file. It is nil unless the
+	// request set Freeze and the file has rows.
 	File    *dbfile.InitialFile `json:"file,omitempty"`
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
 }
@@ -38,19 +45,23 @@ type report struct {
 // hosts, so that they can record it and show it in their status.
 type outcome struct {
 	Database string `json:"database"`
-	// The comparison that hosts must record, or nil if it has ended.
-	Pending  *dbfile.Comparison `json:"pending,omitempty"`
-	Wait     string             `json:"wait,omitempty"` // why no host's file can become the database yet
-	Conflict bool               `json:"conflict,omitempty"`
-	Blocking bool               `json:"blocking,omitempty"`
+	// Pending is the state of the unfinished choice among the hosts' files, which each host must store. It is
+	// nil if there is nothing left to compare.
+	Pending *dbfile.Comparison `json:"pending,omitempty"`
+	// Wait explains why the new database's initial file cannot be selected yet. It is empty if nothing blocks
+	// the selection.
+	Wait     string `json:"wait,omitempty"`
+	Conflict bool   `json:"conflict,omitempty"`
+	Blocking bool   `json:"blocking,omitempty"`
 }
 
-// Handle registers the RPC methods. It must be called before [quorum.Responder.Handle], because a node that
-// serves only the latter's methods is assumed to run an earlier version.
+// Handle registers the RPC methods. It must be called before [quorum.Responder.Handle]. Otherwise a peer could
+// find that this node serves the quorum methods but not these, and mistake it for an earlier version.
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
-		// Use f.ctx, because reading a large file may outlast the request. A later request gets the result.
+		// Use f.ctx instead of the request's context, because computing a large file's checksum may outlast the
+		// request. The checksum is cached, so a later request gets it.
 		return f.report(f.ctx, r)
 	}))
 	server.Handle(methodOutcome, member.Method(func(_ context.Context, _ string, o outcome) (member.Empty, error) {
@@ -70,7 +81,7 @@ func (f *Files) configured(name string) (*database.Database, error) {
 	return f.Databases.Get(name)
 }
 
-// report describes this host's file of a database.
+// report describes this host's existing file for the requested database.
 func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	if !f.Shared.TXLog.Last(r.Database).IsZero() {
 		return report{Logged: true}, nil
@@ -94,11 +105,13 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 		}
 		own.File = &file
 	}
-	return own, ctx.Err() // If ctx was canceled, Rows may wrongly be false, so return the error.
+	// If ctx was canceled, the check for rows may have wrongly found none, so return the context's error.
+	return own, ctx.Err()
 }
 
-// accept stores, on a follower, the result of the primary's file comparison. It shows the result in the
-// status only until the database is registered, because the database's worker sets the status from then on.
+// accept stores, on a follower, the outcome of the primary's attempt to choose a new database's initial file.
+// It also shows the outcome in the status, unless the database is already registered. The goroutine that
+// replicates a registered database sets the status itself.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

@@ -14,27 +14,27 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Barrier tracks, for one term, which positions each voter has on disk, and lets callers wait until a
-// position is durable on a quorum. It is safe for concurrent use.
+// Barrier tracks, for one term, which positions each voter has on disk, and lets callers wait until a position
+// is durable on a quorum. It is safe for concurrent use.
 //
-// Requests are batched across databases. At most one request per voter is in flight, and positions wanted
-// in the meantime go into the next one. Because one sync is usually followed by more, a request also asks
-// the voter to stream further acknowledgements as its log grows, which saves a round trip for each.
+// Requests are batched across databases. At most one request per voter is in flight. Positions that callers
+// need in the meantime go into the next request. A request also asks the voter to keep sending acknowledgements
+// as its log grows. Commits that follow soon after then need no request of their own.
 //
-// Only as many voters are asked as a quorum needs, since extra fsyncs cost time and add nothing. If a
-// waiter is delayed by more than lateAfter, the other voters are asked too.
+// Normally the Barrier asks only as many voters as a quorum needs, because extra fsyncs cost time. If a caller
+// waits longer than lateAfter, the other voters are asked too.
 type Barrier struct {
 	epoch walstream.Epoch
 	self  string
-	// Returns the current voters. The bool is false once the list can no longer be trusted for this term,
-	// because a later Raft leader may have changed it.
+	// voters returns the IDs of the current voters. The bool is false once Raft has moved past the term in
+	// which this primary was elected. A later leader may then have changed the list, so it must not be used.
 	voters  func() ([]string, bool)
 	request RequestFunc
-	// DataVoters filters a list of voters down to those that store databases. Only those are asked for a
-	// quorum.
+	// DataVoters filters a list of voters down to those that store databases. The barrier does not count on the
+	// others to acknowledge commits.
 	DataVoters func(voters []string) []string
-	// Replicated reports whether a database is currently registered. The barrier requests no positions of an
-	// unregistered database, even if it confirmed some earlier.
+	// Replicated reports whether a database is currently registered for replication. Once a database is
+	// unregistered, the barrier stops asking voters to acknowledge its commits.
 	Replicated func(db string) bool
 	// Await blocks until a voter can accept a request. Positions that callers need in the meantime are batched
 	// into that request. If Await is nil, every voter is always ready.
@@ -44,9 +44,11 @@ type Barrier struct {
 	// after waiting for lateAfter.
 	CheckReachable func(have, voters []string) error
 
-	mu     sync.Mutex
-	wanted map[string]walstream.Position // Highest position by database that a caller needs on a quorum. Guarded by mu.
-	wants  uint64                        // Number of times that a position in the wanted map has advanced. Guarded by mu.
+	mu sync.Mutex
+	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
+	// Guarded by mu.
+	wanted map[string]walstream.Position
+	wants  uint64 // Number of times that a position in the wanted map has advanced. Guarded by mu.
 	// Nodes that must have a position on disk in addition to the quorum, each with the number of
 	// [Barrier.Expect] calls that require it. Guarded by mu.
 	required map[string]int
@@ -55,10 +57,12 @@ type Barrier struct {
 	// highest position that Wait has confirmed, by database; guarded by mu
 	acked    map[string]walstream.Position
 	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
-	// For each voter, the last time that a sync took longer than lateAfter and completed without that voter.
-	// Such voters are asked last. Guarded by mu.
-	late        map[string]time.Time
-	askAllUntil time.Time     // all voters are asked until this time; guarded by mu
+	// late records when each voter was last slow. A voter is slow if a Wait call takes longer than lateAfter
+	// and then succeeds without that voter. Recently slow voters are asked last. Guarded by mu.
+	late map[string]time.Time
+	// Until askAllUntil, the barrier requests acknowledgements from all voters that store databases, instead of
+	// just enough for a quorum. Guarded by mu.
+	askAllUntil time.Time
 	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
 	cached      *Majority     // last result of Majority; guarded by mu
 	waiting     int           // number of Want calls whose release function has not been called; guarded by mu
@@ -69,9 +73,9 @@ type Barrier struct {
 // RequestFunc asks a voter to make the given positions durable, and passes each response to the callback. It
 // returns after the last response.
 //
-// The voter first responds once it has all the positions on disk. For a limited time it then responds again
-// whenever its log grows, at most as many times as the int argument says. A voter that has promised a higher
-// epoch to a candidate rejects the request.
+// The voter responds once it has all the positions on disk. For a limited time it may then respond again
+// whenever its log grows. The int argument limits the number of these extra responses. A voter that has
+// promised a higher epoch to a candidate rejects the request.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
@@ -140,8 +144,8 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	return b.holdersLocked(db, pos, voters)
 }
 
-// Want starts asking the voters to make pos durable, without blocking. Requests are retried until release
-// is called or the term context is canceled.
+// Want starts asking the voters to make pos durable, without blocking. Failed requests are retried at least
+// until release is called. Canceling the term context stops them.
 func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -216,8 +220,9 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 	}
 }
 
-// Expect makes every Wait also require the given nodes, whether or not they are voters, until release is
-// called. It immediately requests the positions wanted so far from them. Canceling term stops the requests.
+// Expect makes every Wait call also wait for the given nodes, whether or not they are voters, until release is
+// called. It immediately asks those nodes to acknowledge the positions that callers have requested so far.
+// Canceling the term context stops the requests.
 func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -233,7 +238,8 @@ func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) 
 				delete(b.required, id)
 			}
 		}
-		b.notifyLocked() // waiters no longer need these nodes
+		// Wake the Wait calls, because they may have been blocked only on the nodes that were just released.
+		b.notifyLocked()
 	})
 }
 
@@ -255,13 +261,15 @@ const (
 	// lateAfter is how long a sync waits for the voters that it asked first before it also asks the others. It
 	// exceeds the usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
-	// catchUpWindow is how long all voters are asked after [Barrier.Holds] has found a node behind.
+	// catchUpWindow is how long the barrier requests acknowledgements from all voters that store databases,
+	// instead of just a quorum, after [Barrier.Holds] finds a lagging node.
 	catchUpWindow = time.Second
 )
 
-// chosenLocked returns the voters to ask for acknowledgements. These are normally just enough hosts for a
-// quorum, preferring those that have not been slow recently. It returns all voters that store databases while
-// b.askAllUntil is in the future, or if no other host stores databases.
+// chosenLocked returns the voters to ask for acknowledgements. Normally it picks just enough other hosts for a
+// quorum, and prefers those that have not been slow recently. In two cases it returns every voter that stores
+// databases, which can include the archive: before the time b.askAllUntil, and if there is no other host to
+// pick.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -275,15 +283,17 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked makes chosenLocked return all voters that store databases, for at least the given duration.
+// askAllLocked makes the barrier request acknowledgements from all voters that store databases, instead of just
+// enough for a quorum. This lasts for at least the given duration.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAllUntil) {
 		b.askAllUntil = until
 	}
 }
 
-// requestLocked starts a requestLoop for each given node that lacks a position that callers need. It skips
-// this node and nodes whose loop is already running, and does nothing after Close.
+// requestLocked starts a goroutine that requests acknowledgements from each given node. It skips this node,
+// nodes that already have such a goroutine, and nodes that have acknowledged all requested positions. It does
+// nothing after Close.
 func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
@@ -297,7 +307,8 @@ func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	}
 }
 
-// missingLocked returns the wanted positions of registered databases that a node is not known to have.
+// missingLocked returns the positions that callers have requested and that a node has not acknowledged yet. It
+// omits unregistered databases.
 func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	missing := map[string]walstream.Position{}
 	for db, pos := range b.wanted {
@@ -308,8 +319,9 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to send another request to a node. The two flags say whether the node lacks
-// a wanted position, and whether callers asked for new positions during the previous request.
+// neededLocked reports whether to send another request for acknowledgements to a node. The lacks argument is
+// true if the node has not acknowledged everything that callers requested. The recent argument is true if
+// callers requested newer positions while the previous request was in flight.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -318,9 +330,10 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop sends requests to a node while a waiter needs a position that the node lacks, or while callers
-// keep asking for new positions. Each request also asks the node to stream further acknowledgements. Their
-// number grows with the number of new positions that callers asked for during the previous request.
+// requestLoop repeatedly requests acknowledgements from a node. It continues while callers wait for the node or
+// keep requesting newer positions. Each request also asks the node to stream extra acknowledgements as its log
+// grows. The more positions callers requested during the previous request, the more extra acknowledgements the
+// next one asks for.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -353,7 +366,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 		case err == nil:
 			wait = backoff.MinDelay
 			b.MarkDurable(id, missing)
-		// The request failed, but some databases advanced. Retry without a backoff, which would delay them.
+		// The request failed, but the voter acknowledged new commits for some databases. Retry immediately,
+		// because a backoff would delay the next commits of those healthy databases.
 		case grown.Load():
 			wait = backoff.MinDelay
 		case call.Err() == nil:
@@ -368,21 +382,21 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	}
 }
 
-// maxArchiveBackoff caps the retry delay for requests to the archive when it acts as a voter. One database
-// may keep failing there, and a long delay would hold up the syncs of all others.
+// maxArchiveBackoff caps the retry delay for requests to the archive when it acts as a voter. One request
+// covers all databases, so a database that keeps failing would otherwise impose a long delay on the others.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits the extra acknowledgements that one request asks a voter to stream. They are
-// wasted if no more syncs follow.
+// maxStreamedAcks limits how many more times a voter responds to one request as its log grows. These extra
+// acknowledgements save round trips, but are wasted if no caller waits for the later commits.
 const maxStreamedAcks = 64
 
 // requestTimeout limits one request to a voter. After the timeout, a lagging voter gets a new request with
 // the latest positions that callers need.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node is known to have on disk every position for which Wait has succeeded, ignoring
-// unregistered databases. If not, it starts requesting those positions from the node so that it catches up.
-// Canceling term stops the requests.
+// Holds reports whether a node is known to have all confirmed commits on disk. A commit is confirmed once Wait
+// has succeeded for it. Unregistered databases are ignored. If the node is behind, Holds starts requesting
+// acknowledgements from it. Canceling the term context stops the requests.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -408,13 +422,15 @@ func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 type Majority struct {
 	TXIDs  map[string]walstream.TXID
 	voters []string
-	// The value of Barrier.changed when this Majority was computed. If the Barrier has replaced that channel
-	// since, the Majority may be out of date.
+	// changed is the Barrier's notification channel at the time this Majority was computed. The Barrier
+	// replaces the channel whenever a position advances, so a different channel means that this Majority may be
+	// out of date.
 	changed chan struct{}
 }
 
 // Majority returns the TXIDs that are known to be durable on a quorum. Because there may be thousands of
-// databases, it returns the same pointer until a position or the set of voters changes.
+// databases, the result is cached. The same pointer is normally returned until a position or the set of voters
+// changes.
 func (b *Barrier) Majority() *Majority {
 	voters, ok := b.voters()
 	if !ok || len(voters) == 0 {

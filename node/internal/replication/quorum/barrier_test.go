@@ -130,8 +130,8 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// Positions that callers request while Await blocks are batched into one request. This matters because the
-// archive may accept only one write per second.
+// The barrier sends one request for all positions that callers ask for while a voter is not ready. This
+// batching matters when the voter is the archive, because an object store may accept only one write per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fakeVoters{ids: []string{"n1", "n2"}}
@@ -156,7 +156,8 @@ func TestBarrierAsksForAll(t *testing.T) {
 	})
 }
 
-// Positions wanted while a request is in flight share the next request.
+// Concurrent Wait calls share requests to a voter. Calls that start while a request is in flight are batched
+// into the next request.
 func TestBarrierSharesCalls(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -187,8 +188,8 @@ func TestBarrierSharesCalls(t *testing.T) {
 	}
 }
 
-// Once a later Raft leader may have changed the list of voters, Wait fails even for a position that all
-// voters have.
+// A deposed primary confirms no commit as durable. Once the voter list belongs to a later Raft term, Wait fails
+// even for a position that all voters have on disk.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -241,9 +242,9 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// One request makes a voter stream several acknowledgements, so later syncs need no request of their own.
-// While syncs keep coming, each request asks for more acknowledgements than the last. When the syncs stop, so
-// do the requests.
+// A voter can acknowledge several successive commits in response to one request, so later Wait calls need no
+// request of their own. While Wait calls keep coming, each request asks for more acknowledgements than the
+// last. When the calls stop, so do the requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -271,7 +272,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		first := 1 // The response to the requested positions does not count as one of the extra acknowledgements.
+		// Steps 1 and up of the loop below send the extra acknowledgements that the request allows. If the
+		// request names positions, an additional step 0 acknowledges those first.
+		first := 1
 		if len(c.positions) > 0 {
 			first = 0
 		}
@@ -296,8 +299,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 	}
 }
 
-// Only as many voters are asked as a quorum needs. If one is late, another is asked and is preferred from
-// then on. Holds makes a lagging voter catch up.
+// The barrier asks only as many voters as a quorum needs. If one is slow, the barrier asks another and prefers
+// it from then on. Calling [Barrier.Holds] for the slow voter makes the barrier request that voter's missing
+// acknowledgements.
 func TestBarrierChoosesVoters(t *testing.T) { synctest.Test(t, testBarrierChoosesVoters) }
 
 func testBarrierChoosesVoters(t *testing.T) {
@@ -345,7 +349,9 @@ func testBarrierChoosesVoters(t *testing.T) {
 		t.Errorf("the other one was asked after %v, want %v", took, lateAfter)
 	}
 	for range 5 {
-		time.Sleep(4 * lateAfter) // wait until the barrier has stopped asking all voters
+		// After a slow response the barrier briefly asks every voter. Wait until it is back to asking just
+		// enough for a quorum.
+		time.Sleep(4 * lateAfter)
 		if took, _ := syncs(1); took != 0 {
 			t.Errorf("a sync took %v: it waited for the late one first", took)
 		}
@@ -360,8 +366,8 @@ func testBarrierChoosesVoters(t *testing.T) {
 	}
 }
 
-// Holds ignores the confirmed positions of an unregistered database, so they cannot keep a node from
-// becoming a voter. They count again if the database is registered again.
+// An unregistered database does not make a node count as lagging in [Barrier.Holds]. This matters because a
+// lagging node cannot become a voter. The database counts again once it is registered again.
 func TestBarrierLeavesUnregistered(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
 	b := NewBarrier(7, "n1", v.list, v.request)

@@ -29,18 +29,20 @@ func digest(positions map[string]walstream.Position) uint64 {
 	return sum
 }
 
-// Ends holds the durable end of each database's log. It is immutable.
+// Ends holds the last position that is on disk in each database's log. It is immutable.
 type Ends struct {
 	Positions map[string]walstream.Position
 	Digest    func() uint64 // digest of Positions, computed on first use
 
 	state *state.State // Cluster state from which Positions was computed.
-	moves uint64       // The log's change counter when Positions was computed.
+	// moves is the value that the transaction log's change counter had when this Ends was built. A different
+	// value means that the positions may be out of date.
+	moves uint64
 }
 
-// EndsOf returns a function that returns the durable ends of log for all registered databases. Because
-// there may be thousands of them, the function returns the same pointer until the log or the cluster state
-// changes.
+// EndsOf returns a getter for the last position that each registered database has on disk in the given log.
+// Because there may be thousands of databases, the getter caches its result. It returns the same pointer until
+// the log or the cluster state changes.
 func EndsOf(log *txlog.Log, current func() *state.State) func() *Ends {
 	var last atomic.Pointer[Ends]
 	return func() *Ends {

@@ -10,13 +10,17 @@ import (
 // The RPC names that earlier releases use instead of [Method]. They must stay as long as a rolling upgrade
 // from those releases is supported.
 const (
-	methodTip      = "node.tip"      // carries a Request with Heartbeat set
-	methodStanding = "node.standing" // carries a Request with Survey set
-	methodDurable  = "node.durable"  // carries Await and Epoch; the response is a plain map of positions
-	methodReach    = "node.reach"    // carries Await without an epoch
+	methodTip      = "node.tip"      // the primary's heartbeat to a follower
+	methodStanding = "node.standing" // asks which logs and database files a node has
+	// methodDurable asks a voter to acknowledge positions to the primary of an epoch. The response is a plain
+	// map of positions.
+	methodDurable = "node.durable"
+	// methodReach waits until a node has the given positions on disk, without checking the sender's epoch.
+	methodReach = "node.reach"
 )
 
-// awaitRequest is the request of methodDurable and methodReach.
+// awaitRequest is the message with which earlier releases ask a node to respond once it has the given positions
+// on disk.
 type awaitRequest struct {
 	Epoch     uint64                        `json:"epoch"`
 	Positions map[string]walstream.Position `json:"positions"`

@@ -12,13 +12,13 @@ import (
 // Method is the name of the RPC that carries a [Request].
 const Method = "node.positions"
 
-// Request asks a node for the durable ends of its logs.
+// Request asks a node up to which position it has each database's log on disk.
 type Request struct {
 	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. If it is not 0, a node
 	// that has promised a higher epoch to a candidate rejects the request.
 	Epoch uint64 `json:"epoch"`
-	// Await delays the response until the logs have reached these positions. The response lists only these
-	// databases.
+	// Await delays the first response until the logs have reached these positions. That response lists only
+	// these databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
 	// More asks the node to keep responding each time a log grows, up to this many times and for at most one
 	// second.
@@ -29,22 +29,24 @@ type Request struct {
 	*Heartbeat
 }
 
-// Heartbeat describes where the primary's logs end. Digest, a hash of all positions, is always set. Positions
-// is set only if the follower may be behind or Silent is set.
+// Heartbeat tells a follower where the primary's logs end. Digest, a hash of all positions, is always set. The
+// full Positions map is sent only if the follower may be behind, or if the live stream of commits is not being
+// delivered.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Synced holds the TXID that is durable on a quorum, for each database where it changed since the
 	// follower's last response.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
-	// Silent is set if live messages are not being delivered, so the follower should pull missing transactions
-	// immediately.
+	// Silent is set if the external NATS server is failing to deliver the live stream of commits. The follower
+	// should then pull missing transactions immediately.
 	Silent bool `json:"silent,omitempty"`
-	// Clock is the time that the primary uses for commits, in Unix milliseconds. Earlier versions send 0.
+	// Clock is the current time in Unix milliseconds, from the clock with which the primary timestamps commits.
+	// Earlier versions send 0.
 	Clock int64 `json:"clock,omitempty"`
 }
 
-// Response reports the durable ends of a node's logs.
+// Response reports up to which position a node has each database's log on disk.
 type Response struct {
 	// Equal is set if the node's positions match the heartbeat's digest. Positions is then empty.
 	Equal     bool                          `json:"equal,omitempty"`
@@ -58,7 +60,7 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files lists the databases for which the node has a file with rows that no cluster has replicated yet.
+	// Files lists the databases whose file on this node contains rows but is not replicated yet.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
@@ -105,7 +107,9 @@ func call[T any](ctx context.Context, c Caller, node, method string, request any
 	if err != nil || last == nil {
 		return Response{}, err
 	}
-	if each != nil { // earlier versions send a single response instead of a stream
+	// The node sent a single response instead of a stream, as earlier versions do. Pass that response to the
+	// callback too.
+	if each != nil {
 		each(read(*last))
 	}
 	return read(*last), nil

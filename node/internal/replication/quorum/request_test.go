@@ -87,7 +87,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// released lists the exact messages that nodes of earlier releases exchange.
+// released lists a JSON request and response for each RPC of earlier releases, with the equivalent Request and
+// Response.
 var released = []struct {
 	method, request, answer string
 	q                       Request

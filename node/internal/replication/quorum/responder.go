@@ -16,14 +16,16 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat is called as soon as a heartbeat arrives. It returns nil if this node does not follow the
-	// sender in that epoch. Otherwise it returns a function, which the Responder calls with this node's log
-	// positions once they are durable.
+	// OnHeartbeat lets a follower compare its log positions with those in the primary's heartbeat. It is called
+	// as soon as a heartbeat arrives, and returns nil if this node does not follow the sender in that epoch.
+	// Otherwise it returns the comparison function. The Responder flushes the log and then calls that function
+	// with this node's positions.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }
 
-// streamTimeout limits how long a node keeps sending the further responses requested by [Request.More].
+// streamTimeout limits how long a node keeps streaming acknowledgements after its first response to a request
+// that sets [Request.More].
 const streamTimeout = time.Second
 
 // Handle registers the RPC methods with server, including those that earlier releases call.
@@ -40,8 +42,8 @@ func (a *Responder) handle(ctx context.Context, from string, body []byte) (any, 
 	return a.respond(ctx, from, q, func(a Response) any { return a })
 }
 
-// respond returns the response to q, or a stream of responses if q.More is positive. form converts each
-// response to the caller's wire format.
+// respond returns the response to q, or a stream of responses if q.More is positive. The form function converts
+// each response to the caller's wire format.
 func (a *Responder) respond(ctx context.Context, from string, q Request, form func(Response) any) (any, error) {
 	if q.More <= 0 {
 		resp, err := a.firstResponse(ctx, from, q)
@@ -56,7 +58,8 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 		for more := q.More; yield(form(resp), err) && more > 0; more-- {
 			var names []string
 			if names, err = tail.Next(ctx); ctx.Err() != nil {
-				return // the primary sends a new request if it needs more
+				// End the stream. The primary sends a new request if it needs more acknowledgements.
+				return
 			}
 			if err == nil {
 				resp, err = a.acknowledge(q, names, nil)
@@ -65,9 +68,10 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 	}), nil
 }
 
-// firstResponse returns the first response to q. Unless q.Survey is set, it first waits until the log has
-// reached the positions in q.Await and flushes the log. A heartbeat from a node other than the followed
-// primary gets an empty response.
+// firstResponse returns the first response to the request q. A request for the node's inventory (q.Survey) is
+// answered immediately. A heartbeat gets an empty response unless this node follows its sender. Otherwise
+// firstResponse waits until the log has reached the positions in q.Await, flushes the log, and reports the
+// positions that are on disk.
 func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (Response, error) {
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
@@ -103,9 +107,9 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 // acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. The
 // caller has already synced the log.
 //
-// Once a node has promised a higher epoch to a candidate, it must not acknowledge anything to the old
-// primary. acknowledge therefore checks q.Epoch at the [dbfile.Gate], and holds the gate while it reads the
-// positions, so that no promise can complete in between.
+// During an election, a node promises a candidate to reject lower epochs. From then on it must not acknowledge
+// anything to the old primary. [dbfile.Gate] is the lock that enforces this promise. acknowledge checks q.Epoch
+// there and holds the lock while it reads the positions, so that no promise can complete in between.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

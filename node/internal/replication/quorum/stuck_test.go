@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A database that keeps failing at the archive voter delays the syncs of other databases by little more
-// than maxArchiveBackoff, however long it has been failing.
+// One broken database does not stall the others when the archive acts as a voter. The archive keeps failing to
+// store that database's commits. However long this lasts, waiting for another database's commit takes little
+// more than maxArchiveBackoff.
 func TestOneStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

@@ -52,13 +52,13 @@ func (r *Roles) SetLease(lease *cluster.Lease) (unset func()) {
 // Lease returns the primary's lease, or nil if this node is not primary.
 func (r *Roles) Lease() *cluster.Lease { return r.lease.Load() }
 
-// SetSession makes t the current session, until unset is called.
+// SetSession records t as the state of this node's current term as primary, until unset is called.
 func (r *Roles) SetSession(t *Session) (unset func()) {
 	r.session.Store(t)
 	return func() { r.session.Store(nil) }
 }
 
-// Session returns the current session, or nil if this node is not serving as primary.
+// Session returns the state of this node's current term as primary, or nil if it is not serving as primary.
 func (r *Roles) Session() *Session { return r.session.Load() }
 
 // Current returns this node's role. It returns RoleFenced for a primary whose disks are not writable or
@@ -90,8 +90,8 @@ func (r *Roles) Reported() api.Role {
 // The value is chosen to exceed the duration of a normal failover.
 func (r *Roles) primaryTimeout() time.Duration { return max(5*time.Second, 3*r.Cluster.Timing().Lease) }
 
-// Primary returns the ID of the primary, or "" if none is known or it has been silent for longer than
-// primaryTimeout.
+// Primary returns the ID of the primary. It returns "" if this node is neither the primary nor a follower, or
+// has not heard from the primary within primaryTimeout.
 func (r *Roles) Primary() string {
 	switch r.Current() {
 	case cluster.RolePrimary:
@@ -104,7 +104,8 @@ func (r *Roles) Primary() string {
 	return ""
 }
 
-// MemberRole returns the role of member id as this node sees it. primary is the result of [Roles.Primary].
+// MemberRole returns the role of the member with the given ID, as this node sees it. The primary argument is
+// the result of [Roles.Primary].
 func (r *Roles) MemberRole(id, primary string) api.Role {
 	switch {
 	case id == r.Cluster.Self():
@@ -132,9 +133,9 @@ func (r *Roles) Opened() bool {
 	return t.opened.Load()
 }
 
-// Serving returns the current session. If this node is primary but has no session, because its term is
-// starting or ending, Serving waits. It returns an error that wraps [api.ErrNotPrimary] if the node is not
-// primary or ctx is done first.
+// Serving returns the state of this node's current term as primary. It waits if that term is still starting or
+// is ending. It returns an error that wraps [api.ErrNotPrimary] if the node is not primary or ctx is done
+// first.
 func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 	for r.Current() == cluster.RolePrimary {
 		if t := r.session.Load(); t != nil {
@@ -147,7 +148,7 @@ func (r *Roles) Serving(ctx context.Context) (*Session, error) {
 	return nil, r.NotPrimary()
 }
 
-// NotPrimary returns an error that wraps [api.ErrNotPrimary] and names the current primary.
+// NotPrimary returns an error that wraps [api.ErrNotPrimary] and names the current primary, if it is known.
 func (r *Roles) NotPrimary() error {
 	primary := cmp.Or(r.Cluster.State().Nodes[r.Primary()].Name, "currently unknown")
 	return fmt.Errorf("%w: the primary is %s", api.ErrNotPrimary, primary)
@@ -188,7 +189,7 @@ const (
 // PullDialer returns a dialer for fetching transactions and snapshots from a node.
 func (r *Roles) PullDialer(node string) pull.Dialer { return r.dialer(node, ProtocolPull) }
 
-// StreamDialer returns a dialer for a node's live stream.
+// StreamDialer returns a dialer for the live stream of commits that a node publishes as primary.
 func (r *Roles) StreamDialer(node string) pull.Dialer { return r.dialer(node, ProtocolNATS) }
 
 func (r *Roles) dialer(node, protocol string) pull.Dialer {

@@ -15,23 +15,27 @@ type Session struct {
 	Ctx     context.Context // canceled when the term ends
 	End     func(why error) // ends the term early, so that another node can take over
 	Barrier *quorum.Barrier // tracks which positions are durable on a quorum
-	Leaving atomic.Bool     // This node is handing over or shutting down, so no new write may start.
+	// Leaving is set while this node hands over the primary role or shuts down. The SQL service and the proxies
+	// then admit no new writes.
+	Leaving atomic.Bool
 	First   *FirstWrite
 
-	opened atomic.Bool // Set once the databases have become writable in this term.
+	opened atomic.Bool // Set once Roles.Opened has found the databases writable in this term.
 }
 
 // FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
-	done     atomic.Bool
-	At       time.Time     // valid once Captured is closed
+	done atomic.Bool
+	// At is the time at which the term's first commit was captured. Read it only after Captured is closed.
+	At       time.Time
 	Captured chan struct{} // closed at the first commit
 }
 
 // NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
-// Record is called for each captured transaction. Only the first call has an effect.
+// Record stores the current time as that of the term's first commit, and closes f.Captured. Only the first call
+// has an effect.
 func (f *FirstWrite) Record() {
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return

@@ -18,9 +18,9 @@ import (
 // backoff, the attempts take about half a minute.
 const repairAttempts = 20
 
-// Check examines a database's file and repairs any damaged pages. It returns the damage found. repaired is
-// true only if there was damage and all of it was repaired. throttle is called between chunks to limit the
-// read rate.
+// Check reads a database's file and tries to repair any damaged pages. It returns the damage found. The
+// repaired result is true only if there was damage and all of it was repaired. Check calls throttle between
+// chunks to limit the read rate.
 func (v *Verifier) Check(ctx context.Context, d *database.Database,
 	throttle func(context.Context, time.Duration)) (found *dbfile.Report, repaired bool, err error) {
 	if found, err = d.Examine(ctx, throttle); err != nil {
@@ -85,15 +85,16 @@ func (v *Verifier) Audit(ctx context.Context) error {
 				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 			}
 		}
-		// A pass over small databases is not throttled and ends early, so wait for the rest of the interval.
+		// Checking all databases can finish early, because very small ones are read without throttling. Wait
+		// for the rest of the audit interval.
 		wait := max(minAuditPause, v.Config.AuditInterval-time.Since(began))
 		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+minAuditPause))
 	}
 	return nil
 }
 
-// auditThrottle sleeps after each chunk for long enough that reading all databases takes the audit
-// interval.
+// auditThrottle slows the periodic check of the database files by sleeping after each chunk that is read. The
+// sleeps of one pass over all databases add up to about the audit interval.
 func (v *Verifier) auditThrottle(ctx context.Context, _ time.Duration) {
 	var bytes int64
 	for _, d := range v.Databases.All() {

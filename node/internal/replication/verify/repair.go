@@ -30,9 +30,10 @@ type pagesResponse struct {
 var errSole = errors.New("no other node can take over as primary and repair this node's file; " +
 	"run lsnode rollback to restore the database from the archive")
 
-// repair starts the repair of damaged pages. A file can be repaired only while no application writes to it,
-// so a primary just hands its role to another node and is repaired later as a follower. A follower passes
-// the request to the database's worker, and may return before a slow repair has finished.
+// repair starts the repair of damaged pages. A file can be repaired only while no application writes to it. A
+// primary therefore just hands its role to another node, if there is one, and is repaired later as a follower.
+// On a follower, repair passes the request to the goroutine that replicates the database. It may return before
+// a slow repair has finished.
 func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfile.Report) error {
 	if r := v.Roles.Session(); r != nil {
 		if r.Sole() {
@@ -45,7 +46,8 @@ func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfi
 	}
 	if done, follows := v.follower.RepairPages(d, found); follows {
 		if done != nil {
-			// Limit the wait, because the worker may stop without closing done.
+			// Limit the wait, because the goroutine that repairs the database may stop without signaling
+			// completion.
 			bounded, cancel := context.WithTimeout(ctx, dbfile.SettleWait)
 			defer cancel()
 			select {

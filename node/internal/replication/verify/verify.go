@@ -26,7 +26,8 @@ type Verifier struct {
 	*role.Roles
 	follower *replication.Follower
 
-	ctx    context.Context // Parent context of the deep checks that operators request. It is canceled by Close.
+	// ctx is the parent context of the full-file checks that operators request. Close cancels it.
+	ctx    context.Context
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 
@@ -41,15 +42,15 @@ func New(r *role.Roles, follower *replication.Follower) *Verifier {
 	return &Verifier{Roles: r, follower: follower, ctx: life, cancel: end, checks: map[string]*deepCheck{}}
 }
 
-// Close cancels the running deep checks and waits for them to stop.
+// Close cancels the full-file checks that operators have requested, and waits for them to stop.
 func (v *Verifier) Close() {
 	v.cancel()
 	v.work.Wait()
 }
 
-// MethodVerify is the RPC that asks a node for its checksums of a database once it has reached a given
-// position. The request can also ask the node to read every page from disk. That takes a long time, so the
-// caller repeats the same request until the response has Done set.
+// MethodVerify is the RPC that asks a node for a database's checksums. The node first waits until its log has
+// reached a given position. The request can also ask the node to read every page from disk. That takes a long
+// time, so the caller repeats the same request until the response has Done set.
 const MethodVerify = "node.verify"
 
 const (
@@ -63,16 +64,21 @@ type verifyRequest struct {
 	Database string `json:"database"`
 	Position string `json:"position"`
 	Deep     bool   `json:"deep"`
-	Run      string `json:"run"` // identifies the deep check across repeated requests
+	// Run identifies one verification. Repeated requests with the same Run poll the same scan of the database
+	// file instead of starting another.
+	Run string `json:"run"`
 }
 
 // verifyResponse is one node's state of a database.
 type verifyResponse struct {
 	Done bool `json:"done"`
-	// The node's log position at the requested TXID. If its log starts later, this is the requested position.
-	Position string            `json:"position"`
-	Sums     string            `json:"sums"`  // combined checksum of all pages, as of At
-	At       string            `json:"at"`    // the node's position when Sums was read
+	// Position is the last position in the node's log that is at or before the requested one. If the log does
+	// not reach back that far, the node cannot check, and echoes the requested position.
+	Position string `json:"position"`
+	// Sums is the combined checksum of all pages of the node's replica.
+	Sums string `json:"sums"`
+	// At is the position of the node's replica when its page checksums were combined.
+	At       string            `json:"at"`
 	Pages    uint32            `json:"pages"` // number of pages read from disk
 	Damaged  int               `json:"damaged"`
 	Named    map[uint32]string `json:"named,omitempty"` // up to maxListedPages damaged pages, with descriptions
@@ -132,8 +138,9 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 	return verified, nil
 }
 
-// verifyOn polls one node, which may be this one, until it is done, and compares its response with pos.
-// replicates is false for a read replica that does not replicate the database.
+// verifyOn sends the request to one node, which may be this one, and repeats it until the node has finished. It
+// then compares the response with pos. The bool result is false for a read replica that does not replicate the
+// database.
 func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyRequest,
 	pos walstream.Position) (found api.VerifiedNode, replicates bool) {
 	var resp verifyResponse
@@ -176,8 +183,9 @@ func (v *Verifier) HandleVerify(ctx context.Context, _ string, body []byte) (any
 	return v.verifyLocal(ctx, request), nil
 }
 
-// verifyLocal waits until this node has reached the requested position and returns its state. If that or a
-// deep check takes longer than requestTimeout, it returns a response without Done.
+// verifyLocal waits until this node has reached the requested position, and returns the database's position and
+// checksums. If requested, it also waits for a check of every page on disk. If the work takes longer than
+// requestTimeout, the response has Done unset and the caller must ask again.
 func (v *Verifier) verifyLocal(ctx context.Context, request verifyRequest) verifyResponse {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -224,15 +232,17 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
-		// The log starts after the requested position, as it does after a repair, so that position cannot be looked
-		// up. Report it as matching; the caller still verifies the file's current checksum.
+		// The log does not reach back to the requested position, for example because a repair restarted it.
+		// That is no sign of damage, so report the position as matching. The caller still verifies the file's
+		// current checksum.
 		at = goal
 	}
 	resp.Position = at.String()
 	return resp, nil
 }
 
-// startDeepCheck starts a deep check of a database, or returns the existing one with the same run ID.
+// startDeepCheck starts checking every page of a database in the background. If the database's latest check has
+// the same run ID, it returns that check instead.
 func (v *Verifier) startDeepCheck(d *database.Database, run string) *deepCheck {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -1,15 +1,17 @@
 // Package dump writes an SQLite database as SQL text, which the sqlite3 shell loads into an empty database.
 //
-// The format follows the shell's .dump command, so that shells which recognize a dump lift their defensive
-// mode for it. It differs in three ways: it always preserves rowids, on which full-text indexes with
-// external content depend; it preserves user_version and application_id; and it preserves every value
-// exactly, including text that is not UTF-8 or contains NUL.
+// The format follows the shell's .dump command, so that shells which recognize a dump lift their defensive mode
+// for it. It differs in three ways:
+//   - It preserves rowids wherever an INSERT can name them. Full-text indexes with external content depend on
+//     them.
+//   - It preserves user_version and application_id.
+//   - It preserves every value exactly, including text that is not UTF-8 or contains NUL.
 //
-// A dump is one transaction, and only a complete dump ends with the line "COMMIT;". Loading a truncated
-// dump therefore changes nothing.
+// A dump is one transaction, and only a complete dump ends with the line "COMMIT;". Loading a truncated dump
+// therefore changes nothing.
 //
-// The package does not open the database. It does not preserve the page size, the text encoding or the
-// journal mode.
+// The package does not open the database. It does not preserve the page size, the text encoding or the journal
+// mode.
 package dump
 
 import (
@@ -21,18 +23,20 @@ import (
 	"strings"
 )
 
-// Query runs one SQL statement and calls row for each result row, until row returns an error. Values are
-// nil, int64, float64, string or []byte. Strings hold SQLite's bytes, even if they are not UTF-8.
+// Query runs one SQL statement and calls the row callback for each result row, until the callback returns an
+// error. Values are nil, int64, float64, string or []byte. Strings hold SQLite's bytes, even if they are not
+// UTF-8.
 type Query func(sql string, row func(values []any) error) error
 
-// Write writes the database that query reads to w. It reads everything in one transaction, which it leaves
-// open after an error. If reading fails, the text ends with a ROLLBACK and a comment that gives the cause.
+// Write dumps a database to w as SQL text, using the query function to read it. It reads everything in one
+// transaction, which it leaves open after an error. If reading fails, the text ends with a ROLLBACK and a
+// comment that gives the cause.
 func Write(w io.Writer, query Query) error {
 	d := &dumper{out: bufio.NewWriterSize(w, 32<<10), query: query}
 	d.printf("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n")
 	if err := d.database(); err != nil {
 		d.printf("ROLLBACK; -- the dump is incomplete: %s\n", strings.Join(strings.Fields(err.Error()), " "))
-		_ = d.out.Flush() // err is the cause to report
+		_ = d.out.Flush() // Ignore a flush error, because the earlier error is the one to report.
 		return err
 	}
 	d.printf("COMMIT;\n")
@@ -83,7 +87,8 @@ func (d *dumper) database() error {
 	if err := d.tables(tables); err != nil {
 		return err
 	}
-	for _, o := range others { // after the rows, so that loading fires no triggers
+	// Write the indexes, views and triggers after the rows, so that loading the rows fires no triggers.
+	for _, o := range others {
 		d.printf("%s\n", terminate(o.sql))
 	}
 	if err := d.internalTables(tables); err != nil {
@@ -109,8 +114,9 @@ func (d *dumper) tables(tables []object) error {
 		switch {
 		case strings.HasPrefix(strings.ToLower(t.name), "sqlite_"):
 		case t.virtual:
-			// CREATE VIRTUAL TABLE would create and fill the shadow tables, which the dump contains as ordinary
-			// tables. It would also require the module to be available.
+			// Insert the virtual table's definition directly into the schema. CREATE VIRTUAL TABLE would create
+			// and fill the shadow tables, which the dump already contains as ordinary tables. It would also
+			// require the module to be available.
 			if !writableSchema {
 				d.printf("PRAGMA writable_schema=ON;\n")
 				writableSchema = true
@@ -134,14 +140,16 @@ func (d *dumper) tables(tables []object) error {
 // matching.
 var autoincrement = regexp.MustCompile(`(?i)\bAUTOINCREMENT\b`)
 
-// internalTables writes the AUTOINCREMENT counters and the query planner's statistics.
+// internalTables writes the AUTOINCREMENT counters and the query planner's statistics in sqlite_stat1.
 func (d *dumper) internalTables(tables []object) error {
 	// SQLite keeps the sqlite_sequence table after the last AUTOINCREMENT table is dropped. Loading the dump
 	// creates sqlite_sequence only if an AUTOINCREMENT table remains, so write its rows only in that case.
 	if slices.ContainsFunc(tables, func(t object) bool {
 		return !t.virtual && autoincrement.MatchString(quotedOrComment.ReplaceAllString(t.sql, " "))
 	}) {
-		d.printf("DELETE FROM sqlite_sequence;\n") // loading the rows has already set counters
+		// Inserting the tables' rows has already set AUTOINCREMENT counters. Replace them with the original
+		// ones.
+		d.printf("DELETE FROM sqlite_sequence;\n")
 		if err := d.rows("sqlite_sequence"); err != nil {
 			return err
 		}
@@ -183,8 +191,9 @@ func (d *dumper) rows(table string) error {
 // maxColumns is SQLite's default limit on the columns of a table, a result or an INSERT.
 const maxColumns = 2000
 
-// storedColumns returns the quoted names of the table's columns, omitting generated ones. It puts the rowid
-// first if the table has a rowid that no column aliases, unless no name or room is left for it.
+// storedColumns returns the quoted names of the table's columns, omitting generated ones. If the table has a
+// rowid that is not its primary key, the rowid comes first. The rowid is omitted if columns use all three of
+// its names (rowid, _rowid_, oid), or if the list already has maxColumns entries.
 func (d *dumper) storedColumns(table string) ([]string, error) {
 	const nameField, keyField, hiddenField = 1, 5, 6 // column indexes in the result of PRAGMA table_xinfo
 	info, err := d.all("PRAGMA main.table_xinfo(" + quoteName(table) + ")")
@@ -194,7 +203,9 @@ func (d *dumper) storedColumns(table string) ([]string, error) {
 	var (
 		columns []string
 		hasKey  bool
-		rowid   = []string{"rowid", "_rowid_", "oid"} // names of the rowid that no column hides
+		// rowid lists the names by which SQL can refer to the rowid. The loop below removes those that the
+		// table uses as column names.
+		rowid = []string{"rowid", "_rowid_", "oid"}
 	)
 	for _, column := range info {
 		name := text(column[nameField])

@@ -72,8 +72,9 @@ func appendReal(to []byte, f float64) []byte {
 	return to
 }
 
-// appendText appends text. It escapes line breaks, because the sqlite3 shell drops a carriage return at the
-// end of a line, and uses hexadecimal for bytes that a string literal cannot hold.
+// appendText appends an SQL expression for the string s. It escapes line breaks, because the sqlite3 shell
+// drops a carriage return at the end of a line. It uses hexadecimal if s is not UTF-8, contains NUL, or has
+// both line breaks and backslashes.
 func appendText(to []byte, s string) []byte {
 	hasBreak := strings.ContainsAny(s, "\r\n")
 	if !utf8.ValidString(s) || strings.Contains(s, "\x00") || hasBreak && strings.Contains(s, `\`) {

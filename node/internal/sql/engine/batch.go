@@ -8,7 +8,8 @@ import (
 )
 
 // batch runs the steps of b in order, skipping those whose condition is false. A step's error is recorded in
-// the result and does not stop the batch, except for errNeedsPrimary.
+// the result and does not stop the batch. The whole batch fails if a condition is invalid or a step must run on
+// the primary (errNeedsPrimary).
 func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 	result := &hrana.BatchResult{Results: make([]*hrana.StmtResult, len(b.Steps)),
 		Errors: make([]*hrana.Error, len(b.Steps)), Index: hrana.Unset}
@@ -41,8 +42,8 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 // maxDepth limits the nesting of batch conditions.
 const maxDepth = 100
 
-// evalCondition evaluates the condition c of a batch step against the results so far. The parameter before
-// is that step's index; c may refer only to earlier steps.
+// evalCondition evaluates the condition c of a batch step against the results so far. The argument named before
+// is the index of that step. The condition may refer only to steps with a lower index.
 func (r *request) evalCondition(c *hrana.Condition, results *hrana.BatchResult, before, depth int) (bool, error) {
 	if c == nil {
 		return true, nil
@@ -81,8 +82,9 @@ func badCondition(step int) error {
 		Message: fmt.Sprintf("the condition of step %d is unknown, is nested too deeply, or refers to a later step", step)}
 }
 
-// sequence runs the statements of a script until one fails. If q.WantRows is set, it returns a result for
-// each statement that ran, and reports a failed statement in those results.
+// sequence runs the statements of a script until one fails. If q.WantRows is set, it returns a result for each
+// statement that ran, and reports a failed statement in those results. errNeedsPrimary is always returned as an
+// error.
 func (r *request) sequence(q *hrana.Request) (any, error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {

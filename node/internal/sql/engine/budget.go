@@ -7,26 +7,31 @@ import (
 )
 
 // budget bounds the total size of the responses that are being built or sent. The size of a response is not
-// known in advance, so requests reserve bytes as they go. If they all waited once the budget is used up, none
-// would finish. One request at a time may therefore exceed it.
+// known in advance, so requests reserve bytes as they go. If all requests waited once the budget is used up,
+// none would finish. One request at a time may therefore exceed the budget.
 //
 // A budget is safe for concurrent use.
 type budget struct {
-	mu        sync.Mutex
-	used      int
-	overdrawn *reservation  // the reservation that may exceed the budget, or nil
-	released  chan struct{} // closed when bytes are released; nil if no request is waiting
+	mu   sync.Mutex
+	used int
+	// overdrawn is the one response that may currently exceed the memory budget, or nil. Letting one response
+	// finish prevents all of them from waiting for each other.
+	overdrawn *reservation
+	// released is created when a response cannot reserve memory. It is closed and reset to nil when another
+	// response releases its bytes.
+	released chan struct{}
 }
 
-// reservation is one response's share of a budget. It is not safe for concurrent use.
+// reservation is one response's share of the memory budget. It is not safe for concurrent use.
 type reservation struct {
 	budget   *budget
-	limit    int // the size of the budget
+	limit    int // total size of the memory budget, in bytes
 	used     int
 	reserved int
 }
 
-// add adds n bytes to the response, and reports whether that succeeded without waiting.
+// add counts n more bytes toward the response's size. It never waits: if the memory budget has no room, it
+// returns false.
 func (r *reservation) add(n int) bool {
 	if r.used+n > r.reserved+freeResponse && r.reserve(n) != nil {
 		return false
@@ -77,7 +82,7 @@ func (r *reservation) reserve(n int) <-chan struct{} {
 	return nil
 }
 
-// release returns all bytes to the budget. The reservation can then be used again.
+// release returns this reservation's bytes to the memory budget. The reservation can then be used again.
 func (r *reservation) release() {
 	r.used = 0
 	if r.reserved == 0 {
@@ -101,7 +106,8 @@ func (r *reservation) release() {
 func escapedLen[T string | []byte](text T) int {
 	n := len(text)
 	for i := range len(text) {
-		if c := text[i]; c < ' ' || c == '<' || c == '>' || c == '&' { // JSON escapes these bytes as \uXXXX.
+		// Assume that JSON escapes each of these bytes as \uXXXX, which takes five more bytes.
+		if c := text[i]; c < ' ' || c == '<' || c == '>' || c == '&' {
 			n += 5
 		}
 	}

@@ -24,13 +24,14 @@ type conn struct {
 	readonly bool    // opened without write access
 
 	cache    map[string]*stmt // keyed by SQL text
-	settings settings         // the settings that are in effect
-	// schemaChecked is set once checkSchema has refreshed SQLite's cached schema. It is cleared when another
-	// client gets the connection.
+	settings settings         // the pragma values that the current or last client has set
+	// schemaChecked is set once checkSchema has refreshed SQLite's cached schema. It is cleared each time a
+	// client takes the connection from the pool.
 	schemaChecked bool
 	// discard is set if the connection must not be reused. The pool may set it while a request is running.
-	discard   atomic.Bool
-	idleSince time.Time // guarded by the pool's mutex
+	discard atomic.Bool
+	// idleSince is when the connection was last returned to the pool. Guarded by the pool's mutex.
+	idleSince time.Time
 }
 
 // open opens an existing database file, read-only unless write is set.
@@ -142,8 +143,8 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// ownChanges makes changes() report this connection's own count from now on, instead of the count restored
-// from the client's session. Call it after an INSERT, UPDATE or DELETE, even if no row changed.
+// ownChanges makes the SQL function changes() report this connection's own count from now on, instead of the
+// count restored from the client's session. Call it after an INSERT, UPDATE or DELETE, even if no row changed.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
 // restore loads a client's session (counters and pragma settings) into the connection, replacing the previous
@@ -202,7 +203,7 @@ func (c *conn) noteSetting() {
 	name, value := knownSettings[c.c.setting].name, C.GoString(&c.c.setting_value[0])
 	switch name {
 	case foreignKeys:
-		if !c.autocommit() { // SQLite ignores this pragma in a transaction.
+		if !c.autocommit() { // SQLite ignores PRAGMA foreign_keys in a transaction.
 			return
 		}
 		value = strconv.Itoa(int(C.connection_foreign_keys(c.c, -1)))
@@ -216,13 +217,13 @@ func (c *conn) setBusyTimeout(value string) {
 	c.c.busy_ms = C.int(parseBusyTimeout(value).Milliseconds())
 }
 
-// limit interrupts statements that are still running after d, until unlimit is called. waited is the time
-// already spent in the write queue, and is deducted from the busy timeout.
+// limit interrupts statements that are still running after the duration d, until unlimit is called. The waited
+// argument is the time already spent in the write queue, and is deducted from the busy timeout.
 func (c *conn) limit(d, waited time.Duration) {
 	C.connection_limit(c.c, C.int64_t(d.Milliseconds()+1), C.int(waited.Milliseconds()))
 }
 
-// unlimit removes the time limit set by limit, and reports whether it was exceeded.
+// unlimit removes the time limit set by [conn.limit], and reports whether a statement was found to exceed it.
 func (c *conn) unlimit() (expired bool) {
 	c.c.deadline, c.c.waited_ms = 0, 0
 	return c.c.expired != 0
@@ -276,7 +277,8 @@ var knownSettings = func() (all []setting) {
 	return all
 }()
 
-// validSettingValue reports whether the authorizer accepts value for a setting.
+// validSettingValue reports whether a client may set a pragma to the given value. The value must be a short
+// word or integer.
 func validSettingValue(value string) bool {
 	text := C.CString(value)
 	defer C.free(unsafe.Pointer(text))

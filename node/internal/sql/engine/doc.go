@@ -3,23 +3,24 @@
 //
 //	node ── pipeline ──▶ Server ──▶ request ──▶ stream ──▶ conn (from the pool) ──▶ SQLite ──▶ database file
 //
-// As far as SQLite's locking is concerned, the worker is just another application using the file. It links
-// the SQLite compiled by mattn/go-sqlite3 but calls the C API directly, because that driver converts values
-// in datetime columns to times and mangles text that is not a time.
+// As far as SQLite's locking is concerned, the worker is just another application using the file. It links the
+// SQLite compiled by mattn/go-sqlite3 but calls the C API directly, because that driver converts values in
+// datetime columns to times and mangles text that is not a time.
 //
 // # Streams
 //
-// The Hrana protocol groups a client's requests into a stream, which behaves like one connection. Each
-// response carries a baton that the client sends with its next pipeline. The baton holds the stream's session:
-// its pragmas, last rowid and change counts, and whether a transaction is open. So any node can continue a
-// stream or report that its transaction was lost. The server retains a stream between pipelines only for an
-// open transaction, a lost one, stored SQL or temporary objects.
+// The Hrana protocol groups a client's requests into a stream, which behaves like one connection. The client
+// sends requests in lists called pipelines. Each response carries a token, the baton, that the client sends
+// with its next pipeline. The baton holds the stream's session: its pragmas, last rowid and change counts, and
+// whether a transaction is open. Any node can therefore continue a stream or report that its transaction was
+// lost. The server retains a stream between pipelines only for an open transaction, a lost one, stored SQL or
+// temporary objects.
 //
 // # Connections
 //
 // A request borrows a connection from the pool, which also keeps prepared statements, and loads the session
-// into it. The pool compares the identity of the database's files each time, so it needs no notice when they are
-// replaced. Followers and clients without write permission get connections that were opened read-only.
+// into it. The pool compares the identity of the database's files each time, so it needs no notice when they
+// are replaced. Followers and clients without write permission get connections that were opened read-only.
 //
 // # Scheduling and memory
 //
@@ -32,11 +33,12 @@
 //     is never pooled.
 //   - An idle pooled connection has no transaction, and is closed after maxIdleTime.
 //   - A follower never writes. If a statement would write or cannot be prepared there, the pipeline is
-//     abandoned and the node runs all of it on the primary.
+//     abandoned and the node runs all of it on the primary. The statement fails instead if the pipeline cannot
+//     be repeated, or if the client has no permission for the write.
 //   - If a timeout or SQLite ends a transaction, the stream rejects writes and COMMIT until the client
-//     acknowledges that. Otherwise the remaining statements would be committed one by one.
+//     acknowledges the loss. Otherwise the remaining statements would be committed one by one.
 //   - Actions, pragmas and virtual table modules are checked against allowlists, so that an SQLite upgrade
 //     exposes no new ones. Functions use a denylist, which a test guards.
 //
-// The package knows nothing about the cluster or about durability on a quorum.
+// The package does not contact other nodes, and does not wait for durability on a quorum.
 package engine
