@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// The guard selects each database for fencing once per epoch, even if the node registers more in between,
-// and again in the next epoch.
+// The guard (a node's watchdog process) selects each database to be made read-only once per epoch, even as the
+// node's list of writable databases grows. In the next epoch it selects the database again.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	publish := func(epoch uint64, names ...string) (left []string) {
@@ -42,8 +42,9 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// The node registers a database as writable just after the guard has last read the list, but before the guard
-// marks the epoch as fenced. The guard must still include that database among those to fence.
+// The guard (a node's watchdog process) must not miss a database that becomes writable just as the epoch ends.
+// Here the node registers a database after the guard has read the list, but before the guard marks the epoch as
+// over.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -31,12 +31,14 @@ var (
 // fencedDatabases is the number of databases that the benchmark's guard has to lock.
 const fencedDatabases = 3
 
-// BenchmarkFence measures how soon the guard locks writers out of the last database, while applications write at
-// full speed on a busy machine. The node is a process that only renews its lease, so that the benchmark can read the
-// exact end of the lease from the shared page.
+// BenchmarkFence measures how soon the guard (a node's watchdog process) locks writers out of all databases
+// after the node is suspended or killed. Applications write at full speed, and the machine is busy. The node is
+// a stub that only renews its lease, and the benchmark reads the exact lease deadline from the node's shared
+// memory.
 //
-// After SIGSTOP the delay counts from the end of the lease. It is negative if the guard was early, and must stay
-// below the timing's margin. After SIGKILL it counts from the signal, and should stay below five times the margin.
+// After SIGSTOP the delay counts from the lease deadline, and is negative if the guard was early. It should
+// stay below the lease's safety margin, which is reported as margin-ms. After SIGKILL the delay counts from the
+// signal, and should stay below five times that margin. The benchmark does not enforce these limits.
 func BenchmarkFence(b *testing.B) {
 	for range *busyProcesses {
 		cmd := benchmarkProcess("be-busy")
@@ -61,8 +63,8 @@ func BenchmarkFence(b *testing.B) {
 	}
 }
 
-// fenceOnce starts a node with its guard and writers, sends sig to the node, and returns the delay that
-// BenchmarkFence describes.
+// fenceOnce starts writing applications and a node, sends sig to the node, and returns how long it took until
+// writers were locked out. The delay counts from the signal for SIGKILL, and otherwise from the lease deadline.
 func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
 	s := &fixture{t: b, dir: b.TempDir(), ended: make(chan struct{})}
 	var paths []string
@@ -86,7 +88,7 @@ func fenceOnce(b *testing.B, sig syscall.Signal, rng *rand.Rand) time.Duration {
 		}
 	}
 	awaitWriters("commits", func(r app.Report) bool { return r.Count > 20 })
-	// Send the signal at a random time relative to the renewals.
+	// Send the signal at a random time relative to the lease renewals.
 	time.Sleep(time.Duration(rng.Int64N(int64(300 * time.Millisecond))))
 	signaled, locked := s.signalAndAwaitLocks(ctx, sig, paths)
 	awaitWriters("a rejected write", func(r app.Report) bool { return r.Refused > 0 })
@@ -112,7 +114,8 @@ func startWriter(b *testing.B, path string) *app.Child {
 	return writer
 }
 
-// startRenewingNode starts [beRenewingNode] as the fixture's node and waits until its guard is alive.
+// startRenewingNode starts a stub node that only renews its lease (see [beRenewingNode]), and waits until the
+// node's watchdog process is alive.
 func (s *fixture) startRenewingNode(paths []string) {
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
 		s.t.Fatal(err)
@@ -136,9 +139,10 @@ func (s *fixture) startRenewingNode(paths []string) {
 	}()
 }
 
-// signalAndAwaitLocks sends sig to the node and polls until the guard has held the write lock of each database. It
-// returns both instants on CLOCK_BOOTTIME. It polls with real-time priority if that is permitted, because its own
-// scheduling delay would count against the guard.
+// signalAndAwaitLocks sends sig to the node, and polls until the node's watchdog process has taken the write
+// lock of each database. It returns the time of the signal and the time at which it saw the last lock, both on
+// CLOCK_BOOTTIME. It polls with real-time priority if permitted, so that its own scheduling delay does not
+// inflate the measurement.
 func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, paths []string) (signaled, locked time.Duration) {
 	runtime.LockOSThread()
 	_ = unix.SchedSetAttr(0, &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 2}, 0)
@@ -183,8 +187,8 @@ func benchmarkProcess(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// runBenchmarkProcess runs the role that the arguments select, and exits, if this process is a child of
-// BenchmarkFence. Otherwise it returns.
+// runBenchmarkProcess checks whether BenchmarkFence started this process as an application, a CPU hog or a stub
+// node. If so, it plays that role and exits. Otherwise it returns.
 func runBenchmarkProcess() {
 	switch {
 	case os.Getenv(app.EnvName) != "":
@@ -200,8 +204,9 @@ func runBenchmarkProcess() {
 	}
 }
 
-// beRenewingNode starts a guard through the command wrapper, registers the databases, and renews a lease with LAN
-// timing until the process is killed. It prints "ready" when the guard is alive.
+// beRenewingNode acts as a stub node. It starts a guard (watchdog) process, registers the databases, and renews
+// a lease with LAN timing until it is killed. It prints "ready" when the guard is alive. The wrapper argument
+// is an optional prefix for the guard's command line.
 func beRenewingNode(wrapper []string, dir string, paths []string) error {
 	self, err := os.Executable()
 	if err != nil {

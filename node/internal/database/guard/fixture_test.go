@@ -48,16 +48,22 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// testTiming is short, so that a hung node is killed soon after its deadline.
+// testTiming has a short lease, so that a hung node is killed soon after its lease deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming has a very long lease. The guard therefore blocks writers many seconds before the deadline, and
-// its timeout for killing a running node does not expire during a test.
+// slowTiming has a very long lease and safety margin. Writers are blocked at least one margin before the lease
+// deadline, so tests have many seconds to observe that. A hung node that is not suspended is killed only after
+// a full lease duration, which no test waits for.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary that registers one writable database and then executes commands from standard
-// input. options may contain "slow", "locked", "sole" and "disk full". By default each renewal lasts a
-// minute, so that a busy machine does not let the lease expire.
+// input. By default each lease renewal lasts a minute, so that a busy machine does not let the lease expire.
+// The options string may contain:
+//
+//   - "slow": use slowTiming.
+//   - "locked": hold the database's write lock.
+//   - "sole": act as the only voter, whose lease never expires.
+//   - "disk full": report that the write lock is held deliberately (see [Client.Locked]).
 func beNode(options, dir, path string) error {
 	timing := testTiming
 	if strings.Contains(options, "slow") {
@@ -107,9 +113,10 @@ func beNode(options, dir, path string) error {
 // testNode renews a lease under the control of a test.
 type testNode struct {
 	client *Client
-	ahead  time.Duration // how far ahead each renewal sets the deadline
-	sole   bool          // the lease never expires
-	lost   bool          // renewals have stopped
+	// ahead is how far into the future each lease renewal moves the lease deadline.
+	ahead time.Duration
+	sole  bool // the lease never expires
+	lost  bool // lease renewals have stopped
 }
 
 func (n *testNode) renew() {
@@ -122,11 +129,12 @@ func (n *testNode) renew() {
 	}
 }
 
-// serveCommands renews the lease and executes one command per line: "renew DURATION", "lose" or "end".
-// Other lines are only acknowledged.
+// serveCommands keeps renewing the lease while it executes one command per input line. "renew DURATION" sets
+// how long each renewal lasts, "lose" lets the lease expire, and "end" returns. Other lines are only
+// acknowledged.
 func (n *testNode) serveCommands(in io.Reader) error {
 	lines := make(chan string)
-	go func() { // This goroutine ends when the process exits.
+	go func() { // This goroutine ends at the end of the input or when the process exits.
 		defer close(lines)
 		for s := bufio.NewScanner(in); s.Scan(); {
 			lines <- s.Text()
@@ -163,7 +171,8 @@ func (n *testNode) serveCommands(in io.Reader) error {
 	}
 }
 
-// fixture is a database with a node and its guard, both running as real processes.
+// fixture is a database, a fake node and the node's guard (its watchdog). The node and the guard run as real
+// processes.
 type fixture struct {
 	t     testing.TB
 	dir   string
@@ -236,10 +245,13 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and rewrites the lock file, which looks like a restart and makes the guard exit.
+// cleanup kills the node and waits for its watchdog process to exit. The watchdog may be waiting for the node
+// to restart, so cleanup simulates a restart by rewriting the data directory's lock file.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
-	if s.page == nil { // the node never became ready, so no goroutine reaps it
+	// The goroutine that reaps the node starts only after the shared memory is opened. If setup failed before
+	// that, reap the node here.
+	if s.page == nil {
 		_, _ = s.node.Process.Wait()
 	} else {
 		<-s.ended
@@ -291,7 +303,7 @@ func (s *fixture) wantAlive() {
 	s.command("answer")
 }
 
-// awaitPoll waits until the guard has run a poll that started after this call.
+// awaitPoll waits until the guard process has begun a new iteration of its polling loop after this call.
 func (s *fixture) awaitPoll() {
 	s.t.Helper()
 	for range 2 { // Wait for two heartbeats, because the first may belong to a poll that started before this call.
@@ -395,11 +407,12 @@ func (s *fixture) create() {
 // Results of a write attempt.
 const (
 	written  = "written"
-	readonly = "readonly" // the database is fenced
+	readonly = "readonly" // the database has been made read-only
 	busy     = "locked"   // another process holds the write lock
 )
 
-// write attempts one INSERT and returns the constant written, readonly or busy.
+// write attempts one INSERT and returns the outcome: "written", "readonly" or "locked". Any other outcome fails
+// the test.
 func (s *fixture) write() string {
 	s.t.Helper()
 	out, err := s.sql("INSERT INTO item VALUES(1)")

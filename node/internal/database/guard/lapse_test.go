@@ -9,8 +9,9 @@ import (
 	"time"
 )
 
-// TestLapses suspends a node for various fractions of its lease and logs how often the guard fences. The
-// shortest pause must never cause a fence. The test is timing-sensitive, so it needs LSNODE_LONG=1.
+// TestLapses checks that a short pause of a node does not make its database read-only. It suspends a node for
+// 40% to 100% of the lease duration, and logs how often the database stays writable. Only the 40% case must
+// always succeed. The test is timing-sensitive, so it runs only with LSNODE_LONG=1.
 func TestLapses(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it measures times")
@@ -40,7 +41,8 @@ func TestLapses(t *testing.T) {
 	}
 }
 
-// lapse suspends a node for a while and reports whether its database is still writable afterwards.
+// lapse starts a node, waits for the first duration, and suspends the node for the second. It reports whether
+// the node's database is still writable afterwards.
 func lapse(t *testing.T, after, long time.Duration) bool {
 	s := newFixture(t, "")
 	s.eventually("the guard has the database open", s.prepared)

@@ -64,7 +64,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// If the node dies during an update, the previous state remains readable.
+// If the node dies while it updates the shared memory, the previous state remains readable.
 func TestPageOfDeadWriter(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter
@@ -77,7 +77,8 @@ func TestPageOfDeadWriter(t *testing.T) {
 	if err := writer.write(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
-	// Simulate a death in mid-update: write to the inactive slot, but do not make it current.
+	// Simulate a node that dies in mid-update. Shared memory holds two copies of the node's state: write to the
+	// spare copy, but do not make it current.
 	at := wordSlots + slotWords*int((node.load(wordTurn)+1)%2)
 	node.store(at, 2)
 	if v, err := guard.read(); err != nil || v.epoch != 1 || v.table.Node != "first" {
@@ -134,7 +135,7 @@ func TestPageIsReadWhole(t *testing.T) {
 }
 
 func TestOpenPageRefuses(t *testing.T) {
-	later := make([]byte, pageSize) // a page written by a newer version
+	later := make([]byte, pageSize) // shared memory written by a newer version
 	binary.NativeEndian.PutUint64(later, pageMagic)
 	binary.NativeEndian.PutUint64(later[8:], pageVersion+1)
 	for name, content := range map[string][]byte{"short": make([]byte, 100), "of somebody else": make([]byte, pageSize), "later": later} {
@@ -195,7 +196,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// The guard uses the margin published with the current deadline, not the configured one.
+// The guard (a node's watchdog process) starts to block writers one safety margin before the lease deadline. If
+// the node publishes a margin along with a deadline, that margin overrides the configured one.
 func TestMarginFollowsDeadline(t *testing.T) {
 	c, err := Open(Config{Timing: cluster.TimingLAN()})
 	if err != nil {
@@ -300,8 +302,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// The guard polls slowly while the lease is unlimited, so the client wakes it when the lease gets a
-// deadline. Renewals do not wake it.
+// The node wakes its watchdog process when a lease that never expires gets a deadline, because the watchdog
+// polls slowly until then. Ordinary lease renewals do not wake it.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {
@@ -324,8 +326,8 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	}
 }
 
-// If writing the table of databases fails, neither that write nor the next one overwrites the table that the
-// guard currently reads.
+// A failed write to shared memory must not endanger the published list of databases. That list stays readable
+// after the failure, and also after the next write, which this test does not publish.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter

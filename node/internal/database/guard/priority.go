@@ -12,19 +12,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gcPercent is the guard's GC target. Its heap is small and grows slowly, so collections are rare.
+// gcPercent is the garbage collection target (GOGC) of the guard process. The guard's heap is small and grows
+// slowly, so collections are rare.
 const gcPercent = 100
 
 // realTimeLimit is the CPU time in microseconds that a real-time thread may use without blocking
-// (RLIMIT_RTTIME). Only a bug can exceed it. The kernel then kills the guard, and the node restarts it.
+// (RLIMIT_RTTIME). It stops a runaway loop from monopolizing a CPU: the kernel kills the guard process, and the
+// node restarts it.
 const realTimeLimit = 1_000_000
 
-// prioritize locks the process's memory and raises the calling thread's priority as far as permitted, so
-// that the thread runs promptly on a busy machine. It returns a summary for the log. The caller must be
-// locked to its thread.
+// prioritize locks the process's memory and raises the calling thread's priority as far as permitted, so that
+// the thread runs promptly on a busy machine. It returns a summary for the log. The caller must be locked to
+// its thread.
 //
-// Other threads, which open databases in advance, are left alone so that they do not take CPU time from the
-// node. See boostThreads.
+// The other threads keep their normal priority, so that their background work does not take CPU time from the
+// node. boostThreads raises them when writers must be blocked.
 func prioritize() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string
@@ -51,8 +53,9 @@ func prioritize() string {
 	return strings.Join(done, ", ")
 }
 
-// boostThreads gives all threads real-time priority, if permitted, including those that wait for a lock or
-// start later. The returned function restores normal priority for all but the calling thread.
+// boostThreads gives all threads of this process real-time priority, if permitted. Threads that start later
+// inherit it. The returned function restores normal priority for every thread except the one that called
+// boostThreads.
 func boostThreads() (restore func()) {
 	_ = everyThread(setRealTime)
 	self := unix.Gettid()
@@ -66,8 +69,8 @@ func boostThreads() (restore func()) {
 	}
 }
 
-// lockMemory locks pages into memory as they are touched. It locks nothing if the memory lock limit cannot
-// be lifted, because allocations beyond the limit would then fail.
+// lockMemory locks the process's pages into memory as they are touched. If the memory lock limit applies and
+// cannot be lifted, it locks nothing and returns an error, because allocations beyond the limit would fail.
 func lockMemory() error {
 	if !mayLockAll() {
 		all := unix.Rlimit{Cur: math.MaxUint64, Max: math.MaxUint64}
@@ -85,8 +88,8 @@ func mayLockAll() bool {
 	return unix.Capget(&header, &data[0]) == nil && data[0].Effective&(1<<unix.CAP_IPC_LOCK) != 0
 }
 
-// everyThread calls do for each thread of this process. Threads created later inherit their creator's
-// scheduling attributes.
+// everyThread calls the do callback with the ID of each thread of this process, including threads that start
+// meanwhile. It stops at the first error, unless the error means that the thread has exited.
 func everyThread(do func(tid int) error) error {
 	seen := map[int]bool{}
 	for again := true; again; {
@@ -103,7 +106,8 @@ func everyThread(do func(tid int) error) error {
 			if err := do(tid); err != nil && !errors.Is(err, unix.ESRCH) {
 				return err
 			}
-			// List the threads again, because this one may have started another before do ran.
+			// List the threads again. This thread may have created a new thread before the callback changed its
+			// priority.
 			seen[tid], again = true, true
 		}
 	}

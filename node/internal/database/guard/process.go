@@ -47,9 +47,9 @@ func (p process) stopped() bool {
 	return len(fields) > 0 && (fields[0][0] == 'T' || fields[0][0] == 't')
 }
 
-// blocksWriters reports whether the process holds a database's write lock or recovery lock. The kernel
-// reports no owner for an OFD lock, so blocksWriters inspects each of the process's descriptors in /proc.
-// It does not open any of the database's files.
+// blocksWriters reports whether the process holds a database's write lock or recovery lock. The kernel reports
+// no owner for an open file description (OFD) lock, so blocksWriters inspects the process's descriptors in
+// /proc. It does not open any of the database's files.
 func (p process) blocksWriters(database string) bool {
 	shm, err := statShm(database)
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// The guard fences as soon as the node dies, although the lease is valid for another minute.
+// The guard (a node's watchdog process) makes the database read-only as soon as the node dies, although the
+// lease is valid for another minute.
 func TestNodeDies(t *testing.T) {
 	t.Parallel()
 	for _, what := range []string{"", "locked"} {
@@ -31,11 +32,12 @@ func TestNodeIsStopped(t *testing.T) {
 	s.signal(syscall.SIGSTOP)
 	s.eventually("it is fenced", s.fenced)
 	s.signal(syscall.SIGCONT)
-	s.wantAlive() // the node held no lock, so it is not killed
+	// The node held no write lock, so its watchdog process must not have killed it.
+	s.wantAlive()
 }
 
-// A node that hangs while holding the write lock is killed: immediately if it is suspended, otherwise after
-// killTimeout.
+// The guard (a node's watchdog process) kills a node that still holds the write lock after its lease has
+// expired. It kills a suspended node right away, and a running node after killTimeout.
 func TestNodeHangsWithLock(t *testing.T) {
 	t.Parallel()
 	for what, hang := range map[string]func(*fixture){
@@ -49,8 +51,8 @@ func TestNodeHangsWithLock(t *testing.T) {
 	}
 }
 
-// The guard opens the database in advance without blocking writers, and reopens it when the file is
-// replaced.
+// The guard (a node's watchdog process) opens the database while the node is still healthy, without blocking
+// writers. It reopens the database when the file is replaced.
 func TestGuardIsPrepared(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -71,15 +73,17 @@ func TestGuardIsPrepared(t *testing.T) {
 	s.eventually("the guard has the new database open", s.prepared)
 }
 
-// The guard blocks writers before the deadline and releases them if the node renews in time. It blocks them
-// earlier if the node is suspended.
+// The guard (a node's watchdog process) blocks writers shortly before the lease expires, and unblocks them if
+// the node renews the lease in time. It blocks them earlier if the node is suspended.
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "slow")
 	s.eventually("the guard has the database open", s.prepared)
 	s.command("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	s.command("renew 50s") // This deadline is near enough to block writers only if the node is suspended.
+	// Writers are blocked 10s before the lease deadline, or 55s before it if the node is suspended. A deadline
+	// 50s away lies between the two.
+	s.command("renew 50s")
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
 	s.signal(syscall.SIGSTOP)
@@ -89,13 +93,14 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// If the guard fences too late, it records that on disk, and the status of the node's next run shows it.
+// The guard (a node's watchdog process) records on disk that it blocked writers too late, that is, more than
+// the safety margin after the lease deadline. The status of the node's next run shows that record.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")
 	app := s.beginWrite("")
 	s.command("lose")
-	time.Sleep(2*testTiming.Margin + testTiming.Lease/2) // wait until the deadline and the margin have passed
+	time.Sleep(2*testTiming.Margin + testTiming.Lease/2) // wait until the lease deadline and the safety margin have passed
 	if late, err := readLate(s.dir); err != nil || late.Count != 0 {
 		t.Errorf("before it is closed: %+v, %v", late, err)
 	}
@@ -112,7 +117,8 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// The guard waits for an application's write transaction, and does not kill the node because of it.
+// When the lease expires, the guard (a node's watchdog process) waits for an application's open write
+// transaction to finish. It does not kill the node over the application's lock.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -159,8 +165,8 @@ func TestOrderlyEnd(t *testing.T) {
 	s.wantWritable("the node has closed it by itself")
 }
 
-// The guard keeps a fenced database open until the node restarts. Otherwise the last connection to close it
-// would delete the WAL.
+// The WAL survives the node's death. The node's watchdog process makes the database read-only and then keeps it
+// open. Otherwise SQLite would delete the WAL when the last connection closes.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -179,8 +185,9 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// An operator restores a backup in two steps: first the database, then its WAL. The guard must not open the
-// database in between. That would create a wal-index that hides the commits in the backup's WAL.
+// The node's watchdog process must not open a database while an operator is restoring it. Here the operator
+// copies a backup in two steps: first the database, then its WAL. Opening the database in between would create
+// a wal-index that hides the commits in the backup's WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -199,7 +206,7 @@ func TestReplacedInSteps(t *testing.T) {
 	for range 3 {
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool {
-			// simulates a copy that is still in progress
+			// Touch the database file, so that the backup seems to be still in the middle of being copied.
 			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
 				t.Error(err)
 			}

@@ -12,18 +12,20 @@ import (
 type Database struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
-	// Locked means that the node could not write the fence mark, and holds the write lock to block writers
-	// instead.
+	// Locked means that the node blocks writers by holding the write lock. It does so when it cannot write the
+	// read-only flag to the database header, typically because the disk is full.
 	Locked bool `json:"locked,omitempty"`
 }
 
-// table holds the part of the node's state that rarely changes. It is stored as JSON after the page.
+// table holds the part of the node's state that rarely changes. The node shares it with the guard process as
+// JSON, starting after the first 4096 bytes of their shared memory file.
 type table struct {
-	Node   string         `json:"node"` // node ID
-	Margin time.Duration  `json:"margin"`
-	Lease  time.Duration  `json:"lease"`
-	Voters []cluster.Peer `json:"voters"` // The other voters, which the guard notifies after fencing.
-	// Databases lists the databases that are, or may be, unfenced.
+	Node   string        `json:"node"` // node ID
+	Margin time.Duration `json:"margin"`
+	Lease  time.Duration `json:"lease"`
+	// Voters lists the other voters. The guard process notifies them once it has made the databases read-only.
+	Voters []cluster.Peer `json:"voters"`
+	// Databases lists the databases that applications can write to, or that may be about to become writable.
 	Databases []Database `json:"databases"`
 }
 
@@ -31,8 +33,8 @@ func (t table) has(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name })
 }
 
-// locked reports whether the node has announced, with [Client.Locked], that it holds the database's write
-// lock to keep writers out.
+// locked reports whether the node has told the guard process that it deliberately holds the named database's
+// write lock. See [Client.Locked].
 func (t table) locked(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
 }

@@ -9,60 +9,70 @@ import (
 )
 
 const (
-	// reopenInterval is the minimum time between attempts to open a database in advance.
+	// reopenInterval is the minimum time between background attempts to open a watched database.
 	reopenInterval = time.Second
-	// maxPrepares limits how many databases are opened in advance concurrently, because each occupies a thread.
+	// maxPrepares limits how many watched databases are opened concurrently in the background, because each
+	// open occupies a thread.
 	maxPrepares = 2
-	// replaceTimeout limits how long the guard waits for another program to finish replacing a database file.
-	// The guard waits for the database and WAL to stop changing, which might never happen if an application is
-	// already writing.
+	// replaceTimeout limits the wait for another program to finish replacing a database file. A replacement
+	// counts as finished when the database and its WAL stop changing. That might never happen if an application
+	// is already writing to the new file.
 	replaceTimeout = 3 * time.Second
 )
 
-// target is a writable database that the guard keeps open, so that it can fence it quickly. The guard's main
-// goroutine owns it. At most one other goroutine at a time uses the fence field, to open the files, wait for
-// the write lock or write the fence mark.
+// target is a writable database that the guard process keeps open, so that it can quickly fence it (make it
+// read-only). The guard's main goroutine owns the target, except during fencing, when each target has its own
+// goroutine. Background operations use the target's files one at a time.
 type target struct {
 	Database
-	fence  *apply.EmergencyFence
-	op     *asyncOp      // non-nil while a background operation uses the fence
+	fence *apply.EmergencyFence
+	// op is the background operation that opens the files or waits for the write lock, or nil if there is none.
+	op     *asyncOp
 	tokens chan struct{} // semaphore that limits concurrent opens
-	opened bool          // the database's files are open
-	// placing detects when another program has finished replacing the file. It is nil if no replacement is in
-	// progress.
-	placing  *sqlitedb.Placing
-	triedAt  time.Duration // time of the last attempt to open the files
-	wantedAt time.Duration // when the guard first wanted the write lock, or 0
-	heldAt   time.Duration // when the guard acquired the write lock, or 0
-	closed   chan struct{} // Closed when the close method has finished closing the files.
+	// opened is set once the files are open. It is cleared if a background operation fails or the file is
+	// replaced.
+	opened bool
+	// placing detects when another program has finished replacing the database file. It is nil unless such a
+	// replacement is being waited for.
+	placing *sqlitedb.Placing
+	triedAt time.Duration // time of the last attempt to open the files, on CLOCK_BOOTTIME
+	// wantedAt is the CLOCK_BOOTTIME time at which this process began to need the write lock, or 0 if it does
+	// not need the lock.
+	wantedAt time.Duration
+	// heldAt is the CLOCK_BOOTTIME time at which this process acquired the write lock, or 0.
+	heldAt time.Duration
+	closed chan struct{} // Closed when the close method has finished closing the files.
 }
 
-// asyncOp is a goroutine that opens a database or waits for its write lock. While it runs, no other
-// goroutine may use target.fence.
+// asyncOp is a goroutine that opens a database or waits for its write lock. While it runs, no other goroutine
+// may use that database's [apply.EmergencyFence].
 type asyncOp struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the operation has finished
-	at   time.Duration // completion time; like err, valid once done is closed
+	// at is the completion time on CLOCK_BOOTTIME. It and the err field are valid once the done channel is
+	// closed.
+	at   time.Duration
 	err  error
 	hold bool // true if the operation takes the write lock, false if it opens the files
 }
 
-// newTarget returns a target for db and opens its files in the background. Opening starts only once the
-// channel before is closed, which signals that a previous target for the same file has closed its files.
-// SQLite's locks do not allow two owners in one process.
+// newTarget starts watching a writable database and opens its files in the background. If this process still
+// has the same file open from an earlier watch, the channel in the second argument delays opening until that
+// file is closed. The delay is needed because SQLite's locks do not allow two owners in one process.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
 	return t
 }
 
-// startOp runs do in a new goroutine, which has exclusive use of t.fence until it ends. hold is true if do
-// takes the write lock.
+// startOp runs the callback in a new goroutine, which has exclusive use of the database's files until it ends.
+// The hold argument is true if the callback takes the write lock.
 func (t *target) startOp(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &asyncOp{stop: stop, done: make(chan struct{}), hold: hold}
 	t.op = l
-	go func() { // l.stop cancels this goroutine. The methods idle, await and close check for its end.
+	// This goroutine ends when the callback returns. Canceling ctx makes the callback return early.
+	go func() {
 		defer close(l.done)
 		l.err = do(ctx)
 		l.at = bootTime()
@@ -103,7 +113,8 @@ func (t *target) idle() bool {
 	t.op = nil
 	l.stop()
 	switch {
-	case l.err != nil: // Do not log the error here. If it persists, it is logged when the guard fences the database.
+	// Do not log the error here. If it persists, the attempt to make the database read-only logs it.
+	case l.err != nil:
 		t.opened = false
 	case l.hold:
 		t.opened, t.heldAt = true, l.at
@@ -113,9 +124,9 @@ func (t *target) idle() bool {
 	return true
 }
 
-// hold starts to acquire the write lock and returns without blocking. It takes a free lock immediately, and
-// otherwise waits for it in the background. If the files are not open yet, hold only records when the lock
-// was first wanted.
+// hold starts to acquire the database's write lock and returns without blocking. It takes a free lock
+// immediately, and otherwise waits for it in the background. If the files are not open yet, hold only records
+// when the lock was first needed.
 func (t *target) hold() {
 	if t.wantedAt == 0 {
 		t.wantedAt = bootTime()
@@ -144,8 +155,9 @@ func (t *target) release() error {
 	return t.fence.Release()
 }
 
-// retryOpen reopens a target that failed to open or was replaced, once reopenInterval has passed and any
-// replacement has finished.
+// retryOpen starts reopening the database if an earlier attempt failed or its file was replaced. It does
+// nothing until reopenInterval has passed since the last attempt, or while another program is still replacing
+// the file.
 func (t *target) retryOpen(now time.Duration) {
 	if t.idle() && !t.opened && now >= t.triedAt+reopenInterval && (t.placing == nil || t.placing.Ended()) {
 		t.placing = nil
@@ -153,8 +165,8 @@ func (t *target) retryOpen(now time.Duration) {
 	}
 }
 
-// checkReplaced detects that the file was replaced, so that retryOpen reopens it when the replacement has
-// finished.
+// checkReplaced checks whether another program has replaced or removed the open database file. If so, it marks
+// the database for reopening once that program has finished.
 func (t *target) checkReplaced() {
 	if t.idle() && t.opened && t.heldAt == 0 && t.fence.Stale() {
 		t.opened, t.placing = false, sqlitedb.NewPlacing(replaceTimeout, t.Path, t.Path+"-wal")
@@ -167,7 +179,8 @@ func (t *target) close() {
 		t.op.stop()
 	}
 	op := t.op
-	go func() { // Only newTarget, when it reopens the same path, waits for this goroutine.
+	// Close the files in the background, so that the guard's main loop does not block.
+	go func() {
 		defer close(t.closed)
 		if op != nil {
 			<-op.done

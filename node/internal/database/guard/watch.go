@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// File descriptors that the guard inherits from its node.
+// File descriptors that the guard (a node's watchdog process) inherits from its node.
 const (
 	fdPage  = 3 // the memory shared with the node
 	fdNode  = 4 // a pidfd of the node
@@ -28,15 +28,15 @@ const (
 // ErrNotStarted is wrapped by [Watch] if the process was not started by a node as its guard.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
-// lingerTime limits how long a guard keeps the fenced databases open after its node has died, waiting for the
-// node to restart.
+// lingerTime limits how long the guard process waits for its dead node to restart. Meanwhile it keeps open the
+// databases that it made read-only, so that SQLite does not delete their WALs.
 const lingerTime = time.Minute
 
-// wakeDelay is how long the guard pauses after the node wakes it, so that it handles a burst of wake-ups at
-// once.
+// wakeDelay is the longest that the guard process pauses after the node wakes it. The pause lets it handle a
+// burst of wake-ups together.
 const wakeDelay = 20 * time.Millisecond
 
-// notifyTimeout limits the time spent notifying the voters.
+// notifyTimeout limits the time spent telling the voters that the databases are read-only.
 const notifyTimeout = 2 * time.Second
 
 // guard holds the state of the guard process.
@@ -47,25 +47,32 @@ type guard struct {
 	dataDir string
 	table   table              // the table of databases last read from shared memory
 	targets map[string]*target // writable databases, by name
-	// For each path that the guard stopped watching, a channel that is closed once the guard has closed its
-	// files.
-	closing         map[string]chan struct{}
-	opening         chan struct{} // semaphore that limits concurrent opens
-	restorePriority func()        // undoes boostThreads; nil if not boosted
-	targetsKey      targetsKey    // The inputs from which the targets map was last built. The map is rebuilt when they change.
-	// Databases that the guard has already tried to fence in the latest epoch that needed fencing.
-	handled       handledSet
-	lease         lastLease
-	notifications sync.WaitGroup // voter notifications in progress
-	// Databases fenced after the node died. Their files stay open until the node restarts or lingerTime passes.
+	// closing has a channel for each database path that is no longer watched. The channel is closed once this
+	// process has closed that database's files.
+	closing map[string]chan struct{}
+	opening chan struct{} // semaphore that limits concurrent opens
+	// restorePriority undoes the real-time priority that all threads get while writers are blocked. It is nil
+	// if the threads are not boosted.
+	restorePriority func()
+	targetsKey      targetsKey // The inputs from which the targets map was last built. The map is rebuilt when they change.
+	// handled holds the databases that this process has already tried to make read-only, for the latest epoch
+	// in which it tried.
+	handled handledSet
+	lease   lastLease
+	// notifications tracks the goroutines that tell the voters that the databases are read-only.
+	notifications sync.WaitGroup
+	// linger holds the groups of databases that this process made read-only for a node that has died. Their
+	// files stay open until the node restarts or lingerTime passes.
 	linger []*fenceRound
-	// Identifies the run of the node that started this guard, in order to detect a restart.
+	// runID identifies the run of the node that started this process. A different ID means that the node has
+	// restarted.
 	runID string
 	log   *slog.Logger
 }
 
-// Watch is the main function of the guard process. It uses the descriptors that [Client] passes, and
-// returns when the node has shut down or died and nothing remains to be done.
+// Watch is the main function of the guard, the watchdog process that makes a node's databases read-only if the
+// node dies or hangs. It uses the descriptors that [Client] passes. It returns when the node has shut down or
+// died and nothing remains to be done.
 func Watch(dataDir string, log *slog.Logger) error {
 	g, err := inherit(dataDir, log)
 	if err != nil {
@@ -78,7 +85,7 @@ func Watch(dataDir string, log *slog.Logger) error {
 	return g.watch()
 }
 
-// inherit builds a guard from the descriptors passed by the node.
+// inherit builds the state of this watchdog process from the file descriptors that its node passed to it.
 func inherit(dataDir string, log *slog.Logger) (*guard, error) {
 	for fd := fdPage; fd <= fdAlarm; fd++ {
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); err != nil {
@@ -115,7 +122,9 @@ func pidOf(fd int) (int, error) {
 	return 0, errors.New("not a pidfd")
 }
 
-// watch is the guard's main loop. It polls the page and acts on it until nothing remains to be done.
+// watch is the main loop of the guard process. It polls the memory shared with the node, and makes the
+// databases read-only if the node dies or its lease expires. It returns when the node has shut down or died and
+// nothing remains to be done.
 func (g *guard) watch() error {
 	var warned string
 	for {
@@ -132,7 +141,7 @@ func (g *guard) watch() error {
 		now := bootTime()
 		g.page.setBeat(now)
 		if dead && v.group != 0 {
-			// The application that the node started must not outlive it.
+			// The application that the node started must not outlive the node.
 			_ = unix.Kill(-v.group, unix.SIGKILL)
 		}
 		v.table.Databases = g.unhandled(v)
@@ -140,7 +149,8 @@ func (g *guard) watch() error {
 		g.maintainTargets(now, v)
 		d := decide(now, dead, g.stopped(now, v), g.held(), v)
 		if group := g.page.worker(); group != 0 && (dead || d.step != stepWait) {
-			// Kill the SQL worker, because a transaction that a client left open would block the fence.
+			// Kill the process that runs client SQL. A transaction that a client left open there would hold the
+			// write lock, which the guard needs to make the database read-only.
 			_ = unix.Kill(-group, unix.SIGKILL)
 		}
 		switch d.step {
@@ -170,14 +180,14 @@ func (g *guard) watch() error {
 	}
 }
 
-// stopped reports whether the node is suspended. It returns false without checking until the deadline is
-// near enough to matter.
+// stopped reports whether the node's process is suspended. That matters only if a database is writable and the
+// lease deadline is near or past. Otherwise stopped skips the check and returns false.
 func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
 
-// held reports whether the guard holds the write lock of every database that it may have to fence. It is
-// false if there are none.
+// held reports whether this process holds the write lock of every watched database. It returns false if no
+// database is watched.
 func (g *guard) held() bool {
 	for _, t := range g.targets {
 		if !t.idle() || t.heldAt == 0 {
@@ -190,12 +200,15 @@ func (g *guard) held() bool {
 // targetsKey holds the values that determine which databases the guard keeps open. When it changes,
 // guard.targets is updated.
 type targetsKey struct {
-	table        uint64 // sequence number of the table
-	needsGuard   bool
-	handledEpoch uint64 // last epoch in which the guard ran fenceAll
+	// table is the sequence number of the node's list of writable databases and voters.
+	table      uint64
+	needsGuard bool
+	// handledEpoch is the last epoch in which this process tried to make databases read-only.
+	handledEpoch uint64
 }
 
-// maintainTargets opens in advance the databases that may have to be fenced, and closes all others.
+// maintainTargets keeps open the databases that may have to be made read-only, so that doing so is quick. It
+// closes the other watched databases.
 func (g *guard) maintainTargets(now time.Duration, v view) {
 	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
@@ -210,7 +223,8 @@ func (g *guard) maintainTargets(now time.Duration, v view) {
 	}
 }
 
-// syncTargets starts opening the databases in v that may have to be fenced, and closes the others.
+// syncTargets starts opening the databases in v that may have to be made read-only, and closes the other
+// watched databases.
 func (g *guard) syncTargets(v view) {
 	open := map[string]Database{}
 	if v.needsGuard() {
@@ -236,7 +250,8 @@ func (g *guard) syncTargets(v view) {
 	}
 }
 
-// release releases all write locks after the node has renewed its lease.
+// release releases the write locks once writers no longer need to be blocked, typically because the node has
+// renewed its lease. It also ends the threads' priority boost.
 func (g *guard) release() {
 	defer g.unboost()
 	for _, t := range g.targets {
@@ -246,8 +261,8 @@ func (g *guard) release() {
 	}
 }
 
-// unhandled returns the databases in v that the guard has not yet tried to fence in v's epoch. The others
-// need no second attempt, because the node cannot unfence them in the same epoch.
+// unhandled returns the databases in v that this process has not yet tried to make read-only in v's epoch. The
+// others need no second attempt, because the node cannot make them writable again in the same epoch.
 func (g *guard) unhandled(v view) []Database {
 	if v.epoch != g.handled.epoch {
 		return v.table.Databases
@@ -255,9 +270,9 @@ func (g *guard) unhandled(v view) []Database {
 	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.handled.names[db.Name] })
 }
 
-// awaitRestart keeps the fenced databases open until the node restarts or lingerTime passes. Otherwise the
-// last application to close a database would delete its WAL. The restarted node needs that WAL to count the
-// commits that were never replicated.
+// awaitRestart waits until the dead node restarts or lingerTime passes, and then closes the databases that this
+// process made read-only. Keeping them open stops SQLite from deleting a WAL when the last application
+// disconnects. The restarted node needs that WAL to count the commits that were never replicated.
 func (g *guard) awaitRestart() {
 	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.currentRunID() == g.runID; {
 		time.Sleep(pollInterval)
@@ -267,11 +282,12 @@ func (g *guard) awaitRestart() {
 	}
 }
 
-// sleep blocks until the node dies, the node wakes the guard, or wait has passed.
+// sleep blocks until the node dies, the node wakes this process, or the given duration has passed.
 func (g *guard) sleep(wait time.Duration) {
 	fds := []unix.PollFd{{Fd: int32(g.node.pidfd), Events: unix.POLLIN}, {Fd: int32(g.alarm), Events: unix.POLLIN}}
 	ts := unix.NsecToTimespec(int64(wait))
-	_, _ = unix.Ppoll(fds, &ts, nil) // the caller rereads the page whatever the result
+	// The result does not matter, because the caller rereads the node's state in any case.
+	_, _ = unix.Ppoll(fds, &ts, nil)
 	if fds[1].Revents == 0 {
 		return
 	}
@@ -292,11 +308,12 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal records v's epoch as fenced in shared memory. From then on, the node makes no database writable in
+// seal records in shared memory that v's epoch is fenced. From then on, the node makes no database writable in
 // that epoch, even if it considers its lease valid.
 //
-// seal then rereads the shared memory, and returns a view that includes any databases that the node has
-// listed meanwhile. None is missed, because the node lists a database before it checks the fenced epoch.
+// seal then rereads the shared memory, and returns a view that includes any databases that the node has listed
+// meanwhile. The node first lists a database, then checks the fenced epoch, and only then allows writes. So
+// either the node sees the fenced epoch, or seal sees the database.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -309,13 +326,14 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// fenceAll fences all databases in g.targets. It notifies the voters only if the guard itself fenced every
-// one.
+// fenceAll makes all watched databases read-only, and then tells the voters, so that they can elect a new
+// primary early. It does not tell them if it failed for a database, or if the node took over any of the work.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
 	for _, t := range g.targets {
-		t.hold() // take the free locks before doing anything that may block
+		// Take the write locks that are free now, before doing anything that may block.
+		t.hold()
 	}
 	if g.restorePriority == nil {
 		g.restorePriority = boostThreads()
@@ -347,10 +365,11 @@ func (g *guard) fenceAll(v view) {
 	}
 }
 
-// recordIfLate checks whether the guard blocked writers so late that another node may already have been
-// writable. If so, it logs that and records it on disk. The argument left is the lease time that remained
-// when writers were blocked, negative after the deadline. The argument waited is the time spent waiting for
-// an application's transaction.
+// recordIfLate checks whether writers were blocked so late that another node may already have been writable. If
+// so, it logs that and records it on disk.
+//
+// The first duration is how much of the lease remained when writers were blocked. It is negative after the
+// deadline. The second duration, which is only logged, is the time spent waiting for the write lock.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
@@ -372,7 +391,7 @@ func reason(dead bool) string {
 	return "the lease has expired"
 }
 
-// report notifies the voters and logs the result.
+// report tells the voters that the databases are read-only, and logs the result.
 func (g *guard) report(v view, began time.Time) {
 	heard, err := g.notifyVoters(v)
 	g.log.Info("guard notified the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
@@ -382,8 +401,8 @@ func (g *guard) report(v view, began time.Time) {
 	}
 }
 
-// notifyVoters reports the epoch as fenced on the node's behalf, and returns how many voters acknowledged
-// it.
+// notifyVoters tells the voters that this node accepts no more writes in v's epoch. It authenticates as the
+// node, and returns how many voters acknowledged the message.
 func (g *guard) notifyVoters(v view) (heard int, err error) {
 	token, err := secure.LoadToken(filepath.Join(g.dataDir, secure.TokenFile))
 	if err != nil {

@@ -25,7 +25,8 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	// An election starts only after the old lease has expired, so by now each guard has fenced its node's file.
+	// An election starts only after the old lease has expired. By then, any watchdog process that outlived its
+	// node has made the node's file read-only.
 	for _, n := range w.nodes {
 		w.fenceByGuard(n)
 	}
@@ -55,19 +56,19 @@ func (w *world) stuck(n *node) {
 	}
 }
 
-// promote makes the node primary in a new epoch. Commits that its file has beyond the log become the term's
-// first transaction.
+// promote makes the node primary in a new epoch. If applications committed to the node's file after the end of
+// its log, promote logs those commits as one transaction in the new epoch.
 func (w *world) promote(n *node, o Observation) {
 	if w.synced != 0 && !w.isAncestor(w.synced, n.log.end) {
 		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// The new term may exclude some commits, and the only file that has them may be damaged. Pass true, so
-	// that losing them is not a violation.
+	// The new term may leave some commits out of the cluster's history. If those commits exist only in a
+	// damaged file, they are now lost. Exempt them from later checks, so that their loss is not a violation.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
-	at := w.endOf(n) // The file is still fenced, so no application can extend the WAL.
+	at := w.endOf(n) // The file is still read-only, so no application can extend the WAL.
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
 	w.primary, w.candidate = n.id, none
@@ -104,7 +105,8 @@ func (w *world) sync() bool {
 	return false
 }
 
-// fenceByGuard simulates the guard fencing the file after lsnode has died.
+// fenceByGuard simulates the guard, a watchdog process that makes the database file read-only after lsnode has
+// died. It does nothing if the node has no such guard pending.
 func (w *world) fenceByGuard(n *node) {
 	if !n.guard {
 		return
@@ -121,7 +123,8 @@ func (w *world) start(n *node) {
 	n.up, n.role, n.open, n.lastQuarantined, n.repairedTo, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, walPosition{}, false, false
 }
 
-// die ends the lsnode process. If guard is true, the guard survives and fences the file later.
+// die ends the node's lsnode process. If the guard argument is true, its watchdog process survives. If the node
+// was primary, the watchdog later makes the database file read-only.
 func (w *world) die(n *node, guard bool) {
 	n.guard = guard && n.open != nothing && n.role == primary && (n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny)
 	n.guarded = n.open

@@ -5,13 +5,16 @@ type Relation int
 
 // Results of [Classify].
 const (
-	Absent     Relation = iota // The path has no file, an empty file, or lsnode's placeholder.
-	Unreadable                 // not a database that SQLite can read
-	Equal                      // matches the end of the log
-	Behind                     // matches an earlier position in the log
-	Ahead                      // The file has the content at the end of the log, plus newer application commits.
-	Damaged                    // Some pages differ from the log, but not because of application commits.
-	// Anything else, such as another database, a mixture of two, or an old backup that was then written to.
+	// Absent means that the path has no file, an empty file, or the empty read-only database with which lsnode
+	// reserves the path.
+	Absent     Relation = iota
+	Unreadable          // not a database that SQLite can read
+	Equal               // The file has exactly the content that the last logged commit produced.
+	Behind              // The file has the content that an earlier logged commit produced.
+	Ahead               // The file has every logged commit, plus newer commits by applications.
+	Damaged             // Some pages differ from the log, but not because of application commits.
+	// Other means that no other Relation applies. For example, the file is a different database, mixes pages of
+	// two databases, or is an old backup that was then written to.
 	Other
 )
 
@@ -37,9 +40,10 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The WAL does not continue from the log, so the file's extra data may come from another database. Treat
-	// that data as new commits in only two cases: an operator ran "lsnode release" on the file, or there is no
-	// other way to restore the database.
+	// The WAL is not the one that the last logged commit came from, so nothing proves that the file's unlogged
+	// changes belong to this database. Accept them as new commits only if the file looks plausible and one of
+	// two cases applies. Either an operator ran "lsnode release" on the file, or there is no other way to
+	// restore the database.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -48,22 +52,28 @@ func Classify(o Observation) Relation {
 	return Other
 }
 
-// Action is the next step to perform on a file. Each step is durable once it completes, and is safe to
-// interrupt at any point.
+// Action is the next step to perform on a database file. A crash may safely interrupt any step, because the
+// node inspects the file again when it restarts.
 type Action int
 
-// Actions that [Decide] returns for a follower or candidate, whose file must be fenced.
+// Actions that [Decide] returns for a follower or candidate. Such a node must keep its database file read-only
+// for applications.
 const (
-	Proceed           Action = iota // nothing to do
-	Wait                            // wait until the files stop changing
-	CloseReplaced                   // close the open file, which clients no longer reach through the path
-	CreatePlaceholder               // reserve the path with a placeholder
-	Fetch                           // fetch the whole database
-	MoveAside                       // rename the file and create a placeholder
-	MarkDirty                       // record that applications may have written to the file
-	Fence                           // make the file read-only for applications
-	// Copy the file into quarantine if it has data that the cluster lacks, and drop logged commits that are not
-	// in the cluster's history.
+	Proceed Action = iota // nothing to do
+	Wait                  // wait until the files stop changing
+	// CloseReplaced closes the open database, because its files were removed or replaced, or its WAL is
+	// unusable.
+	CloseReplaced
+	// CreatePlaceholder puts an empty read-only database at the database's path, so that no application creates
+	// its own file there.
+	CreatePlaceholder
+	Fetch // fetch the whole database
+	// MoveAside renames an unreadable file, and reserves its path with an empty read-only database.
+	MoveAside
+	MarkDirty // record that applications may have written to the file
+	Fence     // make the file read-only for applications
+	// Quarantine saves a copy of the file if it has data that the cluster lacks. It also drops logged commits
+	// that are not in the cluster's history, unless they must first be applied to the file and saved.
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
@@ -71,10 +81,12 @@ const (
 
 // Additional actions that [DecidePrimary] returns for a primary, whose file applications are writing to.
 const (
-	Capture      Action = iota + 100 // Accept the file's current content as the database, and replicate it.
-	HandOver                         // Let another node become primary, so that this file can be repaired.
-	StepDown                         // end the term without capturing the file's content
-	ReportDamage                     // report the damage and continue
+	// Capture accepts the file's current content as authoritative, and replicates it.
+	Capture  Action = iota + 100
+	HandOver        // Let another node become primary, so that this file can be repaired.
+	// StepDown gives up the primary role without replicating what the database file now contains.
+	StepDown
+	ReportDamage // report the damage and continue
 )
 
 // String returns the action's name for log messages.
@@ -102,20 +114,23 @@ func Decide(o Observation) Action {
 	case relation == Unreadable:
 		return MoveAside
 	case !o.Fenced && !o.MaybeDirty:
-		// Record that applications may have written to the file before fencing it. Otherwise a crash could leave a
-		// fenced file that looks like a clean replica.
+		// First record that applications may have written to the file, and make it read-only in a later step.
+		// In the opposite order, a crash in between would leave a file that looks like a replica that no
+		// application has touched.
 		return MarkDirty
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		return Proceed // Leave the file as it is. This node is about to become primary and will capture any additional commits.
+		// Leave the file as it is. This node is about to become primary, and will then replicate any commits
+		// that the log lacks.
+		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// Repair from the log first. That also applies logged commits that are not on the timeline, so that a later
-		// step can quarantine them as a complete database.
+		// Repair the file from the log first, even if the log ends with commits that a failover left behind.
+		// The file then contains those commits, so a later step can quarantine them by copying the whole file.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine

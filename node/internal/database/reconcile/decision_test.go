@@ -74,7 +74,7 @@ func randomSchedule(seed uint64, r *rules, trace func(string)) *world {
 // cluster recovers.
 func (w *world) runRandom(c random) *world {
 	length, often := 20+c.IntN(120), 2+c.IntN(8)
-	favourite := c.IntN(3) // This node gets most of the external events.
+	favourite := c.IntN(3) // This node gets more of the external events than the others.
 	for range length {
 		if w.violation != "" || w.over {
 			return w
@@ -110,10 +110,13 @@ func logSchedule(t *testing.T, seed uint64, r *rules) {
 	randomSchedule(seed, r, func(line string) { t.Log(line) })
 }
 
-// Random simulations mix operator actions, application commits, crashes and disk faults. In each, lsnode's
-// own steps must not lose a commit or replicate content from another database, and readers must not see a
-// mixture of states. After the faults stop, every node must recover, unless no node can rebuild the
-// database. A simulation ends early if a node captures a replaced file that it cannot detect.
+// TestNoViolation runs random simulations that mix operator actions, application commits, crashes and disk
+// faults. lsnode's own steps must not lose a commit or replicate content from another database. Readers must
+// not see a mixture of states. After the faults stop, every surviving node must recover, unless no node can
+// rebuild the database.
+//
+// One known limitation is tolerated: a new primary cannot always detect that an operator has replaced its file.
+// If it replicates such a file, the simulation ends early without a violation.
 func TestNoViolation(t *testing.T) {
 	if total := tryMany(t, randomSchedule, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)

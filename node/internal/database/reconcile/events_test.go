@@ -128,16 +128,17 @@ var events = []event{
 	})},
 }
 
-// atRest reports whether a node's file matches its log and is either fenced or being captured. The model
-// corrupts pages only then, because otherwise lsnode could not distinguish corruption from an application's
-// write.
+// atRest reports whether a node's file matches its log, and is either a read-only replica or the file of a
+// running primary. The model corrupts pages only in such a file. In any other file, lsnode could mistake the
+// corruption for an application's write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.atPath)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
-// byOperator wraps a destructive action so that it happens only while other nodes have an intact database:
-// two of them, or one if the cluster has a witness. The guarantees assume that a majority keep their disks.
+// byOperator wraps a destructive event, such as an operator's mistake or a disk fault. The event then happens
+// only while the other data nodes have an intact database with every synced commit. That matches lsnode's
+// guarantees, which assume that a majority of the nodes keep their disks.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -155,13 +156,15 @@ func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	}
 }
 
-// other creates a random file for an operator to put at the path.
+// other creates a file with which an operator replaces a node's database, and returns its index. The file is
+// chosen at random: a backup, a modified backup, garbage or an unrelated database.
 func (w *world) other() int {
 	switch kind := w.pick(4); {
-	case kind == 0 && w.backup != (content{}): // an old backup
+	// Return an unmodified copy of the backup that was taken earlier.
+	case kind == 0 && w.backup != (content{}):
 		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
-	// A backup that was then written to. The fenced variant models a file copied from another host after that
-	// host's guard fenced it.
+	// Return a backup that an application has since written to. Sometimes the file is marked read-only, as if
+	// it came from another host whose lsnode had died.
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
@@ -173,8 +176,8 @@ func (w *world) other() int {
 	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
 }
 
-// copied returns a random file whose content an operator copies over the database. It carries the fence mark
-// only if it is an unmodified backup that had the mark.
+// copied returns a random file for an operator to copy over the database. The file is marked read-only only if
+// it is an unmodified backup of a read-only database.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
 	from.fenced = from.fenced && from.pages == w.backup
@@ -189,7 +192,8 @@ func (w *world) setPath(n *node, p pair) bool {
 	return true
 }
 
-// copyOver overwrites the first count pages of the file at the path.
+// copyOver simulates cp writing another file over the node's database file. It copies only the first count
+// pages, and reports whether the copy took place.
 func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 	if n.atPath.file < 0 {
 		return false
@@ -208,7 +212,8 @@ func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 	return true
 }
 
-// restoreBackup restores, in two steps, a backup whose last commit is in its WAL.
+// restoreBackup simulates an operator who restores a backup whose last commit is in its WAL. The database file
+// appears now, and the WAL in a later step.
 func (w *world) restoreBackup(n *node) bool {
 	if n.app != nothing || w.backup == (content{}) {
 		return false
@@ -221,8 +226,8 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		// Violation: lsnode opened the file before the backup's WAL arrived, so its wal-index hides that WAL's
-		// commit.
+		// lsnode must not open the restored database file before the operator has also restored its WAL.
+		// Opening it creates a wal-index that hides the commit in that WAL.
 		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)

@@ -8,8 +8,8 @@ const pageCount = 3
 
 type content [pageCount]int32
 
-// Special values for an index into world.files: none means no file, and held means lsnode's placeholder
-// file.
+// Special values for an index into world.files. The constant none means that there is no file. The constant
+// held stands for the empty read-only database with which lsnode reserves a path.
 const (
 	none = -1
 	held = -2
@@ -24,38 +24,50 @@ var nothing = pair{none, none}
 // pages are durable.
 type databaseFile struct {
 	pages    content
-	fenced   bool // byte 18 has the fence mark
+	fenced   bool // the file's header marks the database read-only
 	released bool // has the extended attribute that "lsnode release" sets
 	garbage  bool // not a valid database
 	resized  bool // has a different page size than the cluster's database
-	foreign  bool // put there by an operator; used only by the invariant checks
-	mixed    bool // another file's WAL was checkpointed into it; used only by the invariant checks
+	// foreign is set if the file's content came from an operator or a new application database, not from the
+	// cluster. The simulated lsnode cannot see this field.
+	foreign bool
+	// mixed is set if the file may combine pages of two databases, for example because another file's WAL was
+	// checkpointed into it. Only the invariant checks use this field.
+	mixed bool
 }
 
 // walFile models a -wal file and its -shm.
 type walFile struct {
-	salt    int32 // Incremented when the WAL restarts. Different WALs start far apart, so their salts differ.
+	// salt is incremented when the WAL restarts. Each new WAL starts at a different multiple of 1000, so that
+	// salts do not collide.
+	salt    int32
 	commits []commit
 	copied  int // number of commits checkpointed into the database file
 	synced  int // number of commits that are durable
-	// Index of the database file that this WAL belongs to, or none if it was used with another file's content.
-	// Only the invariant checks use it.
+	// The field named of is the index of the database file that this WAL belongs to. It becomes none once the
+	// WAL is combined with a different database's pages. The simulated lsnode cannot see this field.
 	of int
 
-	disagrees bool // The wal-index lists frames that the WAL lacks, so lsnode cannot commit the fence mark.
+	// disagrees is set if the wal-index lists frames that the WAL lacks. lsnode then cannot commit the header
+	// change that makes the database read-only.
+	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
-	// Set once the node or its guard has tried to fence this WAL while its wal-index was inconsistent. An
-	// application's commit after that is a violation.
+	// fenced is set once lsnode has tried to lock writers out of this WAL while its wal-index was inconsistent.
+	// If an application commits to the WAL after that, the simulation fails.
 	fenced bool
 }
 
 // commit is one transaction in a WAL.
 type commit struct {
-	id     int32 // unique ID, which models the WAL's running checksum
-	mask   uint8 // bit set of the pages written
-	pages  content
-	fenced bool // Whether page 0 carries the fence mark; meaningful only if the commit writes page 0.
-	own    bool // written by lsnode: a fence commit or an applied transaction
+	id    int32 // unique ID, which models the WAL's running checksum
+	mask  uint8 // bit set of the pages written
+	pages content
+	// fenced is set if the commit marks the database read-only. It matters only if the commit writes the header
+	// page, which has index 0 in this model.
+	fenced bool
+	// own is set if lsnode wrote the commit, either to change the read-only flag or to apply a replicated
+	// transaction.
+	own bool
 }
 
 func (l *walFile) cut(n int) {
@@ -73,7 +85,8 @@ func (l *walFile) newest(page int) int {
 	return 0
 }
 
-// view returns the content and fence mark that SQLite reads from a file and its WAL.
+// view returns the content that SQLite reads from a file and its WAL, and whether the database is marked
+// read-only. The WAL may be nil.
 func view(f *databaseFile, l *walFile) (c content, closed bool) {
 	c, closed = f.pages, f.fenced
 	if l == nil {
@@ -90,7 +103,8 @@ func view(f *databaseFile, l *walFile) (c content, closed bool) {
 	return c, closed
 }
 
-// viewOf returns the content and fence mark that SQLite reads from the files in p. The WAL may be missing.
+// viewOf returns the content that SQLite reads from the files in p, and whether the database is marked
+// read-only. The WAL may be missing.
 func (w *world) viewOf(p pair) (c content, closed bool) {
 	if p.wal < 0 {
 		return view(&w.files[p.file], nil)
@@ -169,10 +183,13 @@ type state struct {
 	parent   int32 // Index of the parent in world.states; 0 if there is none.
 	content  content
 	accepted bool // An application was told that this commit succeeded, so it must not vanish.
-	excused  bool // The model allows this state to be lost, for example because an operator or a disk fault destroyed it.
+	// excused is set if this version of the database may vanish without failing the simulation, for example
+	// because an operator or a disk fault destroyed it.
+	excused bool
 }
 
-// commit simulates an application writing one page, plus page 0 if header is true.
+// commit simulates an application's transaction that writes the given page. If the header argument is true, it
+// also writes the header page (index 0). If the keep argument is true, the WAL is not restarted.
 func (w *world) commit(p pair, page int, header, keep bool) {
 	from, _ := w.viewOf(p)
 	to := from
@@ -185,7 +202,8 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	// Require this commit to survive only if it builds on a known state and the WAL belongs to this file.
+	// Record the new content as a commit that must not be lost. Make an exception if the application saw a
+	// corrupt database or used another file's WAL.
 	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }

@@ -1,7 +1,8 @@
 package reconcile
 
-// application simulates an application's commit on its existing connection or a new one. If the last
-// argument is true, the application then disconnects.
+// application simulates an application's commit on its existing connection or a new one, and reports whether it
+// succeeded. If the last argument is true, the application disconnects after the commit. If the node has no
+// database file, the application instead creates one and stays connected.
 func (w *world) application(n *node, page int, header, ends bool) bool {
 	if n.app == nothing {
 		switch {
@@ -55,21 +56,25 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 	return true
 }
 
-// disconnect closes the application's connection. The last connection checkpoints and removes the WAL.
+// disconnect closes the application's connection. As in SQLite, the last connection normally checkpoints and
+// removes the WAL.
 func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
-	// lsnode, its guard or a reader still has the files open, so the WAL stays.
+	// lsnode, its watchdog process or a reader still has the files open, so the WAL stays.
 	if n.up && n.open.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}
-	if w.wals[p.wal].revoked { // With an unusable wal-index, the connection can neither checkpoint nor remove the WAL.
+	// If lsnode has made the wal-index unusable, the closing connection can neither checkpoint nor remove the
+	// WAL.
+	if w.wals[p.wal].revoked {
 		return true
 	}
 	w.checkpoint(p)
 	if n.atPath.wal == p.wal {
 		n.atPath.wal = none
-		// The WAL that was just removed belonged to the new file at the path, so count an external change.
+		// If the application's database file has been replaced, the application has just deleted the
+		// replacement's WAL. Count that as an external change to the node's files.
 		if n.atPath.file != p.file {
 			n.acts++
 		}
@@ -77,8 +82,8 @@ func (w *world) disconnect(n *node) bool {
 	return true
 }
 
-// stop simulates a clean shutdown: lsnode captures the last commits, fences the file and records its
-// position.
+// stop simulates a clean shutdown. A primary first logs its last commits and makes its file read-only. If the
+// file then matches the log, the node records that fact.
 func (w *world) stop(n *node) bool {
 	if o, c, _ := w.observe(n); n.open != nothing && o.Path == SameFile && o.Readable && !o.DivergedTail && n.log.end != 0 {
 		is := Classify(o)

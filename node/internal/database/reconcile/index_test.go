@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// disagreement is an event that truncates a WAL while its index stays in use. Frames that were not
-// checkpointed are lost. Applications can continue to commit, but lsnode cannot commit the fence mark.
+// disagreement is an event that truncates a WAL while its wal-index stays in use. Frames that were not
+// checkpointed are lost. Applications can continue to commit, but lsnode cannot commit the header change that
+// makes the database read-only.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false
@@ -31,14 +32,15 @@ func randomScheduleWithDisagreement(seed uint64, r *rules, trace func(string)) *
 	return w.runRandom(c)
 }
 
-// revoke locks all connections out of a WAL by making its wal-index unusable. It is used when the fence
-// mark cannot be committed.
+// revoke locks all connections out of a WAL by making its wal-index unusable. It is the fallback when lsnode
+// cannot commit the header change that makes the database read-only.
 func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// closeDisagreeing locks clients out of, quarantines and closes a file whose WAL lacks frames that its
-// wal-index lists. Each call performs one step, so a crash can follow any of them.
+// closeDisagreeing handles a database whose WAL lacks frames that its wal-index lists. It locks clients out,
+// quarantines the content, and finally closes the file. Each call performs one step, so that a crash can follow
+// any step.
 func (w *world) closeDisagreeing(n *node) {
 	c, _ := w.viewOf(n.open)
 	switch {
@@ -55,7 +57,7 @@ func (w *world) closeDisagreeing(n *node) {
 	}
 }
 
-// No application commits after its node or guard has fenced, even if the WAL was truncated while its
+// Once lsnode has locked writers out, no application can commit, even if the WAL was truncated while the
 // wal-index was in use. All other invariants of TestNoViolation also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
 	tryMany(t, randomScheduleWithDisagreement, 3_000, 1_000_000)

@@ -2,9 +2,10 @@ package reconcile
 
 import "slices"
 
-// checkCommits checks that every commit that an application made still exists somewhere. If excuse is false,
-// as after a node's own step, a missing commit is a violation. If it is true, as after an external event,
-// missing commits are exempted from later checks.
+// checkCommits checks that every acknowledged application commit can still be recovered from some node's file,
+// log or quarantine. If the argument is false, a missing commit fails the simulation. If it is true, missing
+// commits are instead exempted from later checks. Callers pass true after events that may legitimately destroy
+// data, such as disk faults.
 func (w *world) checkCommits(excuse bool) {
 	w.resetFound()
 	for _, n := range w.nodes {
@@ -26,8 +27,8 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound resets w.found, the set of database states that still exist, to those in quarantine, in renamed
-// files, or in the cluster's history.
+// resetFound starts a new search for the database versions that still exist. It clears w.found, and then adds
+// the versions that are in quarantine, in files that lsnode renamed, or in the cluster's history.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
@@ -43,8 +44,9 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable records in w.found the states that can be recovered from a node's file. Those are the
-// file's own content, and the states to which the node's log, or another log on the timeline, can bring it.
+// markRecoverable records in w.found the database versions that can be recovered from a node's file. These
+// include the file's own content, and any content that replaying a log onto the file can produce. The log may
+// be the node's own, or another node's log that overlaps it and is in the cluster's history.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -59,7 +61,8 @@ func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if !w.files[p.file].mixed {
 		w.markFound(c)
 	}
-	if w.files[p.file].resized { // The logs have another page size, so none can update this file.
+	// The file's page size differs from that of the logged transactions, so they cannot be replayed onto it.
+	if w.files[p.file].resized {
 		return
 	}
 	for _, n := range w.living() {
@@ -71,15 +74,16 @@ func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	}
 }
 
-// markFound records in w.found that content c, and every state that it was derived from, still exists.
+// markFound records in w.found that the database version with content c has not been lost. The same then holds
+// for all earlier versions from which it was derived.
 func (w *world) markFound(c content) {
 	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
 		w.found[s] = true
 	}
 }
 
-// markFoundByPages records in w.found each commit whose pages survive in c, the content of a damaged file. It
-// does nothing if c is exactly a known state.
+// markFoundByPages handles the content c of a damaged file. It records a commit in w.found as surviving if c
+// still has every page that the commit wrote. It does nothing if c is an undamaged version of a database.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -104,8 +108,9 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden exempts content c from the check for lost commits. It is used when c is copied over a file
-// whose WAL is in use, which lsnode cannot distinguish from damage.
+// excuseHidden exempts content c from the check for lost commits. It is called when an operator copies c over a
+// database file that has uncheckpointed commits in its WAL. Those commits hide part of c, so lsnode cannot tell
+// the copy from disk damage.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
@@ -126,9 +131,10 @@ func (w *world) checkReaders() {
 	}
 }
 
-// finalCheck runs at the end of a simulation. It checks that no synced commit was lost and, if all nodes
-// survived, that every other required commit still exists somewhere. It also counts the commits outside the
-// cluster's history, and the unnecessary quarantine entries.
+// finalCheck runs at the end of a simulation, and checks that no synced commit was lost. If all nodes survived,
+// each remaining acknowledged commit must be exempt, in the cluster's history, in quarantine or in a renamed
+// file. finalCheck also counts the commits outside the cluster's history, and the quarantined copies whose
+// content the cluster has anyway.
 func (w *world) finalCheck() {
 	w.resetFound()
 	if len(w.living()) == len(w.nodes) {

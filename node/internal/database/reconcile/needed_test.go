@@ -9,9 +9,9 @@ import (
 // search is the number of seeds to try when looking for a simulation that violates an invariant.
 const search = 400_000
 
-// Each safety rule in this table is necessary: with the rule disabled, some simulation must violate an
-// invariant. A short run starts with the recorded seed. If a change to the model has invalidated that seed,
-// it searches like a long run and reports a new one.
+// Each safety rule in this test's table is necessary: with the rule disabled, some simulation must violate an
+// invariant. The test first tries the seed listed for the rule. If that seed no longer causes a violation, or
+// with LSNODE_LONG=1, the test searches for a seed that does and logs it.
 func TestEachRuleIsNeeded(t *testing.T) {
 	for name, c := range map[string]struct {
 		found uint64 // first seed that produces a violation
@@ -47,9 +47,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Some rules serve convenience, not safety. Disabling one must increase one of three counts: simulations
-// that need an operator to recover, unnecessary quarantine entries, or commits outside the cluster's
-// history.
+// Each reconciliation rule in this test's table is useful, although safety does not depend on it. With the rule
+// disabled, the simulations must produce more of one undesirable outcome: databases that need an operator to
+// recover, unnecessary quarantined copies, or commits left out of the cluster's history.
 func TestEachRuleHelps(t *testing.T) {
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {

@@ -28,6 +28,7 @@ func randomScheduleForNewDatabase(seed uint64, r *rules, trace func(string)) *wo
 	return w.runRandom(c)
 }
 
-// The invariants of TestNoViolation also hold while a new database is being seeded, when its only node may
-// die and applications on other nodes may create their own files at the replicas' paths.
+// The invariants of TestNoViolation also hold while a new database is first copied to the followers. During
+// that time, the only node that has the database may die. Applications on other nodes may also create their own
+// files at the replicas' paths.
 func TestNewDatabase(t *testing.T) { tryMany(t, randomScheduleForNewDatabase, 5000, 1_000_000) }

@@ -10,12 +10,12 @@ const (
 	primary
 )
 
-// record models the state record, the only durable metadata about a database file.
+// record models the metadata that lsnode stores on disk about a database file.
 type record struct {
-	file       int   // index in world.files of the file that the record describes
+	file       int   // index in world.files of the database file that this metadata describes
 	maybeDirty bool  // applications may have written to the file
 	tampered   bool  // as primary, the node found changes that no application had committed
-	end        int32 // end of the log at the last clean shutdown
+	end        int32 // end of the log at the last clean shutdown, or 0
 }
 
 // node models a host with lsnode, an application and an operator.
@@ -30,17 +30,21 @@ type node struct {
 	atPath     pair // the files at the database's path
 
 	// State of the host.
-	app             pair  // files that the application has open; nothing if it is not connected
-	reader          pair  // files that a long-running reader has open
-	mark            int   // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
-	unnoticedChange bool  // an operator changed the file, and lsnode has not dealt with it yet
-	guard           bool  // lsnode has died, and its guard process has yet to fence the database.
-	guarded         pair  // The files that the guard fences: those that lsnode had open when it died.
-	witness         bool  // votes, but has no database
-	dead            bool  // permanently down
-	boot            int32 // boot ID of the host
-	// Set while the primary's file has undetected corruption. The model then suppresses checkpoints, which could
-	// hide it.
+	// app holds the files that the application has open. It equals the sentinel value "nothing" if the
+	// application is not connected.
+	app             pair
+	reader          pair // files that a long-running reader has open
+	mark            int  // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
+	unnoticedChange bool // an operator changed the file, and lsnode has not dealt with it yet
+	// guard is set if lsnode has died and its watchdog process has yet to make the database read-only.
+	guard bool
+	// guarded holds the files that lsnode had open when it died. Its watchdog process makes them read-only.
+	guarded pair
+	witness bool  // votes, but has no database
+	dead    bool  // permanently down
+	boot    int32 // boot ID of the host
+	// corrupt is set while the primary's file has damage that is not repaired. The model then skips its
+	// checkpoint event, which could hide the damage.
 	corrupt bool
 	// The unfinished half of an operator's action, such as copying a backup's WAL after its database file; or
 	// nil.
@@ -48,25 +52,29 @@ type node struct {
 	acts       int // number of external changes to the files
 
 	// State of the lsnode process.
-	up              bool
-	role            role
-	open            pair        // files that lsnode has open
-	locked          bool        // lsnode holds SQLite's write lock on the open files
-	captured        walPosition // how far the WAL has been captured
-	unproven        bool        // Set while a new primary captures a file whose WAL does not continue from the log.
-	lastQuarantined content     // content most recently quarantined
-	// Log entry whose content a repair or seed has just written to the file, or 0. The node's next step
-	// restarts the log at that entry if necessary.
+	up       bool
+	role     role
+	open     pair        // files that lsnode has open
+	locked   bool        // lsnode holds SQLite's write lock on the open files
+	captured walPosition // how far the primary has copied the WAL into its log
+	// unproven is set while a new primary logs changes in its file that the WAL cannot prove to be commits to
+	// this database.
+	unproven        bool
+	lastQuarantined content // content most recently quarantined
+	// repairedTo is set after the file was filled from another node or the archive. It is the log entry that
+	// the file now matches, or 0. If the node's own log does not lead to that entry, the node's next step
+	// starts a new log there.
 	repairedTo int32
 	ready      bool
-	// Value of acts when the follower last caught up. If acts differs, the files were changed externally since.
+	// acted is the number of external changes that the files had when the follower last caught up. Comparing it
+	// with the current count reveals later changes.
 	acted int
 }
 
 func (w *world) end(n *node) content { return w.entries[n.log.end].after }
 
-// observe inspects a node's file. Besides the observation, it returns the content that SQLite reads and
-// whether that content carries the fence mark.
+// observe inspects a node's database file, opening it if necessary. It returns the facts that [Decide] needs,
+// the content that SQLite reads, and whether SQLite sees the database as read-only.
 func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	o = Observation{Quiescent: n.secondStep == nil, Readable: true}
 	switch {
@@ -124,8 +132,9 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// continues reports whether the WAL is the one that the log's last entry was captured from, and whether the
-// pages captured so far are still intact.
+// continues returns two facts about the node's open files. The first is whether the last logged commit was read
+// from the current WAL. The second is whether the pages that were already logged are still intact in the
+// database file.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -145,12 +154,14 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			// This commit is uncaptured, but may have been checkpointed, so its page image is also valid in the file.
+			// This commit is not logged yet, but a checkpoint may already have copied it to the database file.
+			// If the file has this commit's version of the page, that is not damage.
 			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				// This commit is captured. Until it is checkpointed, SQLite reads the page from the WAL, so the file's
-				// image does not matter.
+				// This commit is logged, so the database file should have its version of the page. Any version
+				// is acceptable until the commit is checkpointed, because SQLite reads the page from the WAL
+				// until then.
 				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
@@ -161,7 +172,7 @@ func (w *world) continues(n *node) (continues, below bool) {
 	return true, true
 }
 
-// capturedUpTo returns how far this node has captured the WAL.
+// capturedUpTo returns the WAL position up to which this node has copied commits into its log.
 func (w *world) capturedUpTo(n *node) walPosition {
 	if n.role == primary {
 		return n.captured
@@ -169,8 +180,8 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position at which the log's last entry was captured. It skips trailing entries
-// that changed no page and only mark the start of another host's term.
+// lastHere returns the WAL position at which the last logged commit ends. It skips trailing log entries that
+// changed no page and only mark the start of another host's term.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -197,7 +208,9 @@ func (w *world) step(n *node) {
 	}
 	a := w.rules.weakenAction(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
-		return // Without a primary the timeline is unknown, so the remaining actions must wait.
+		// Without a primary, a follower cannot tell which commits are in the cluster's history. It may close or
+		// protect its file, but any other action must wait.
+		return
 	}
 	w.traceAction(n, o, a, c)
 	if a != Proceed {
@@ -242,7 +255,7 @@ func (w *world) step(n *node) {
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		// record that applications may write before lifting the fence
+		// First record that applications may write to the file. A later step makes the file writable.
 		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord {
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
@@ -268,7 +281,8 @@ func (w *world) lead(n *node, o Observation, c content) {
 		}
 		n.rec.tampered = true
 		if o.LogSuffices || slices.ContainsFunc(w.nodes[:], func(f *node) bool { return f != n && f.ready && !f.witness }) {
-			w.resign(n) // Step down, so that the file is fenced and can be repaired. The node may be elected again.
+			// Step down, so that the file becomes read-only and can be repaired. The node may be elected again.
+			w.resign(n)
 		} else {
 			n.ready, n.corrupt = true, true
 		}
@@ -282,16 +296,18 @@ func (w *world) lead(n *node, o Observation, c content) {
 	}
 }
 
-// strayWAL reports whether the WAL belongs to a file that was at the path earlier. One sign is that the WAL
-// has the fence mark although none of its commits wrote this file's page 0. The other is that the WAL
-// continues from the log although the state record refers to another file.
+// strayWAL reports whether the WAL belongs to a database file that has since been replaced. Either of two signs
+// suffices:
+//
+//   - The WAL marks the database read-only, but none of its commits wrote the current file's header page.
+//   - The last logged commit came from this WAL, but the node's stored metadata refers to another file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
 	return !w.rules.keepWAL && (marked && !own || o.WALContinues && !o.MatchesRecord)
 }
 
-// recordOf returns a state record for the file that the node has open. The bool argument says whether
+// recordOf returns the metadata to store about the file that the node has open. The bool argument says whether
 // applications may have written to the file.
 func (w *world) recordOf(n *node, open bool) record {
 	r := record{file: n.open.file, maybeDirty: open}
@@ -301,9 +317,11 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark fences the files if closed is true, and otherwise unfences them, by committing page 0 with or without
-// the fence mark. Fencing also writes the mark to the main file, so that lsnode notices if an unmarked file
-// is later copied over it.
+// mark makes the database read-only if the closed argument is true, and otherwise writable. It commits the
+// header page with or without the read-only flag. It also sets that flag directly in the main file, so that its
+// absence reveals that another file was copied over the main file.
+//
+// If the WAL and its wal-index disagree, no commit is possible, and mark locks all connections out instead.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -317,7 +335,8 @@ func (w *world) mark(p pair, closed bool) {
 	w.wals[p.wal].synced = len(w.wals[p.wal].commits)
 }
 
-// closeReplaced performs one step of closing a file that was unlinked or has lost its WAL.
+// closeReplaced performs one step of closing a database whose file was replaced or removed, or whose WAL is
+// lost or unusable.
 func (w *world) closeReplaced(n *node) {
 	c, closed := w.viewOf(n.open)
 	switch l := &w.wals[n.open.wal]; {
@@ -335,8 +354,9 @@ func (w *world) closeReplaced(n *node) {
 	}
 }
 
-// elsewhere reports whether content c survives without this node's file. That requires that c is a state in
-// the node's log, the whole log is on the timeline, and another running node can supply a replica.
+// elsewhere reports whether the cluster would still have content c if this node's file were deleted. That
+// requires three things: a commit in the node's log produced c, the whole log is in the cluster's history, and
+// another running node can supply a replica.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)

@@ -7,10 +7,13 @@ type PathState int
 
 // Values of [Observation.Path].
 const (
-	SameFile    PathState = iota // the file that this node has open, or a file that it can open
-	NoFile                       // no file, or an empty one
-	Placeholder                  // an empty read-only database that lsnode created to reserve the path
-	// The open file, its -wal or its -shm was removed or replaced, or the WAL disagrees with its index.
+	// SameFile means that the path leads to the file that this node has open. If no file is open, it means that
+	// the path has a non-empty file that lsnode did not create merely to reserve the path.
+	SameFile    PathState = iota
+	NoFile                // no file, or an empty one
+	Placeholder           // an empty read-only database that lsnode created to reserve the path
+	// OtherFile means that the open database file, its -wal or its -shm was removed or replaced, or that the
+	// WAL or wal-index has become unusable.
 	OtherFile
 )
 
@@ -20,47 +23,57 @@ type Content int
 // Values of [Observation.Content].
 const (
 	Differs Content = iota // The file matches no position in the log, or was not compared.
-	// The file matches the end of the log except for isolated damage: one or two pages other than page 1, or
-	// pages that a newer version in the WAL hides.
+	// FewPagesDiffer means that the file has the latest logged content, except for isolated damage. Either one
+	// or two pages other than page 1 differ, or the damage is invisible to readers because the WAL has newer
+	// versions of the damaged pages.
 	FewPagesDiffer
-	EarlierState // matches an earlier position in the log
-	AtLogEnd     // matches the end of the log
+	EarlierState // The file has the content that an earlier logged commit produced.
+	AtLogEnd     // The file has exactly the content that the last logged commit produced.
 )
 
 // Observation holds the known facts about a database file. The observer may skip expensive checks, and leave
 // their fields unset, once the other fields determine the outcome.
 type Observation struct {
 	Path PathState
-	// Quiescent is false if another process has just changed the files, so that lsnode should wait for it to
-	// finish.
+	// Quiescent is set unless another process seems to be still changing the files. While it is false, lsnode
+	// waits before it acts on unexpected content.
 	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
-	// Fenced is set if page 1 carries the fence mark as read through the WAL. For a replica, the main file must
-	// carry it too.
-	Fenced     bool
-	MaybeDirty bool // MaybeDirty is set if the state record says that applications may have written to the file.
+	// Fenced is set if the database header, as SQLite sees it with the WAL applied, marks the database
+	// read-only. Unless MaybeDirty is set, the header in the main file must also have that mark.
+	Fenced bool
+	// MaybeDirty is set if this node's stored metadata about the file says that applications may have written
+	// to it.
+	MaybeDirty bool
 	// MatchesRecord is set if the state record (the metadata that this node stores about the file) refers to
 	// this very file, and not to an earlier one at the same path.
 	MatchesRecord bool
 	// Tampered is set if this node, as primary, found changes in the file that no application had committed.
 	Tampered bool
-	Released bool // Released is set if an operator has unfenced the file with "lsnode release".
-	// HadFullLog is set if the file is known to have contained every logged commit at some point. Either it
-	// did at a clean shutdown, or the last logged commit was captured from it since the host last booted.
+	// Released is set if an operator has made the file writable with "lsnode release".
+	Released bool
+	// HadFullLog is set if the file is known to have once contained every logged commit. There are two kinds of
+	// evidence. The file matched the end of the log at a clean shutdown, or the last logged commit was read
+	// from this file since the host booted.
 	HadFullLog bool
-	// WALContinues is set if the WAL is the one that the last logged commit was captured from, as shown by its
-	// salts and checksums.
+	// WALContinues is set if the last logged commit was read from the file's current WAL, as the WAL's salts
+	// and checksums show.
 	WALContinues bool
 	// CapturedIntact is set if the pages that this node has already logged are unchanged in the file, apart
 	// from later commits in the WAL. The check may cover only a sample of the pages.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
-	// CountersPlausible is set if the change counter and schema cookie in the file's header could result from
-	// further commits to the logged database. Lower values indicate an old backup or another database.
+	// CountersPlausible is set if the change counter and schema cookie in the file's header are consistent with
+	// the logged values. Neither may be lower than its logged value, and the cookie may not be far higher.
+	// Otherwise the file is probably an old backup or another database.
 	CountersPlausible bool
 	Content           Content
-	LogSuffices       bool // LogSuffices is set if the log has every page in which the file differs from the end of the log.
-	DivergedTail      bool // DivergedTail is set if the log ends with commits that are not on the cluster's timeline.
+	// LogSuffices is set if the log alone can bring the file up to date, because it has the current version of
+	// every page that differs.
+	LogSuffices bool
+	// DivergedTail is set if the log ends with commits that are not in the cluster's history, because a
+	// failover left them behind.
+	DivergedTail bool
 	// Promoting is set if this node is about to become primary and the next term starts at the end of its log.
 	Promoting   bool
 	OnlyReplica bool // OnlyReplica is set if no other reachable node has a replica.
