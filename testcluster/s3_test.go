@@ -51,8 +51,8 @@ func setS3Env() (err error) {
 	return err
 }
 
-// s3Program returns the path of the S3 server binary. The result is cached, because the go command takes
-// seconds to find it.
+// s3Program builds the S3 server binary and returns its path. The result is cached, because the go command
+// takes seconds even if the binary is already built.
 var s3Program = sync.OnceValues(func() (string, error) { return s3server.Build(context.Background(), "..") })
 
 // startS3 starts an S3 server that is killed when the test ends.
@@ -108,8 +108,9 @@ func (a *archived) restore(url string, args ...string) (restored, error) {
 	return r, json.Unmarshal([]byte(out), &r)
 }
 
-// checkArchive waits until all commits are archived and restores the database. It checks that the result
-// matches primary by raw pages, by rows, and against the commit records. No application may be writing.
+// checkArchive waits until all commits are archived and restores the database. The restored file must have the
+// same pages and rows as the primary's database. It must also agree with the test writers' logs of their
+// commits. No application may write during the check.
 func (a *onS3) checkArchive(primary *testcluster.Node) restored {
 	a.t.Helper()
 	txid := a.waitArchived(primary)
@@ -130,7 +131,8 @@ func (a *onS3) checkArchive(primary *testcluster.Node) restored {
 	if fmt.Sprint(found) != fmt.Sprint(there) {
 		a.t.Errorf("against the record the restored database is %+v, that of %s %+v", found, primary.Name, there)
 	}
-	found.Missing = nil // Ignore commits lost in a failover; world.verify checks that they are in quarantine.
+	// Ignore commits that were lost in a failover. world.verify checks that the nodes saved them in quarantine.
+	found.Missing = nil
 	a.must(found.Err())
 	return r
 }

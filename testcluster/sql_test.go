@@ -136,9 +136,10 @@ func TestCursors(t *testing.T) {
 	}
 }
 
-// TestOpenTransactionHoldsNothingUp checks that a client's open write transaction does not block a
-// switchover. If the primary is suspended instead, the transaction must not delay the guard in making the
-// database read-only.
+// TestOpenTransactionHoldsNothingUp checks that a client's open write transaction does not block a change of
+// primary. It tests a switchover, and then a failover after the primary is suspended with SIGSTOP. The
+// suspended node's guard (its watchdog process) must make the database read-only in time, despite the
+// transaction.
 func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -158,7 +159,8 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 		}},
 	} {
 		old := w.primary()
-		// The client holds the write lock in an endless query, for up to a minute.
+		// Start a client that holds the write lock for up to a minute, by running an endless query in a
+		// transaction.
 		program, err := build()
 		w.must(err)
 		_, in, _ := w.startPiped(program, "sql", "--data-dir", old.DataDir, "--time", "1m", testcluster.DatabaseName)
@@ -183,7 +185,7 @@ func TestOpenTransactionHoldsNothingUp(t *testing.T) {
 	}
 }
 
-// caches lists the test programs for the cache and session examples in docs/examples.
+// caches lists the programs that test the cache and session backends for web frameworks in docs/examples.
 var caches = []stack{
 	{"Django's cache", "cache.py", []string{"/usr/bin/python3", "FILE"}, []string{"/usr/bin/python3", "-c", "import django"}},
 	{"Rails' cache", "cache.rb", []string{"ruby", "FILE"}, []string{"ruby", "-e", "require 'active_record'; require 'sqlite3'"}},
@@ -191,8 +193,9 @@ var caches = []stack{
 	{"Express's sessions", "cache.js", []string{"node", "FILE"}, []string{"node", "-e", "require('sqlite3')"}},
 }
 
-// TestCaches checks each framework's cache and session recipe on every node. A write must be readable on
-// that node and on the primary.
+// TestCaches tests the example cache and session backends for Django, Rails, Laravel and Express, if those are
+// installed. It runs each backend on every node. A cache entry must be readable on the node that wrote it and
+// on the primary.
 func TestCaches(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -213,9 +216,11 @@ func TestCaches(t *testing.T) {
 	}
 }
 
-// TestWritesOverFailovers writes on every node while primaries are killed, suspended and switched over.
-// Some writers use lsnode_exec, and others send the statements of a transaction to different nodes. Each
-// acknowledged write must be present exactly once, and failed writes must be absent.
+// TestWritesOverFailovers checks that each acknowledged write is applied exactly once, while primaries are
+// killed, suspended and switched over. Writes that were reported as not applied must be absent.
+//
+// Writers run on every node. Some use the SQL function lsnode_exec, and others send the statements of one
+// transaction to different nodes.
 func TestWritesOverFailovers(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -275,8 +280,8 @@ func TestWritesOverFailovers(t *testing.T) {
 	}
 }
 
-// TestWriteAfterReadOnlyTransaction checks that one pipeline can end a read-only transaction on a follower and
-// then write.
+// TestWriteAfterReadOnlyTransaction checks that a follower accepts one HTTP request whose statements end a
+// read-only transaction and then write.
 func TestWriteAfterReadOnlyTransaction(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})
@@ -310,8 +315,8 @@ func TestWriteAfterReadOnlyTransaction(t *testing.T) {
 	w.checkSQL(primary, "n\n1", "SELECT count(*) AS n FROM notes")
 }
 
-// TestExtensionSocketIsRecreated checks that a node replaces an extension socket that was deleted. It takes up
-// to 30 seconds.
+// TestExtensionSocketIsRecreated deletes the Unix socket through which lsnode's SQLite extension reaches the
+// node, and checks that the node recreates it. The node takes up to 30 seconds to notice.
 func TestExtensionSocketIsRecreated(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") == "" {
 		t.Skip("set LSNODE_LONG=1")

@@ -23,7 +23,7 @@ func residentPeak(pid string) (mb int) {
 	return mb >> 10
 }
 
-// workerPeak returns the peak resident memory of a node's SQL worker in MB.
+// workerPeak returns the peak resident memory, in MB, of the child process that executes SQL for n.
 func workerPeak(n *testcluster.Node) (mb int) {
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.PID()))
 	for _, list := range lists {
@@ -38,8 +38,8 @@ func workerPeak(n *testcluster.Node) (mb int) {
 }
 
 // TestSQLLoadsAndExportsLargeData loads a dump, as one transaction, through "lsnode sql" and checks that an
-// export returns the same rows. The dump is 20 MB. With LSNODE_LONG=1 it is 500 MB, and no process may use
-// more than 200 MB of memory.
+// export returns the same rows. The dump is 20 MB. With LSNODE_LONG=1 it is 500 MB, and the client, the node
+// and the node's SQL worker process may each use at most 200 MB of memory.
 func TestSQLLoadsAndExportsLargeData(t *testing.T) {
 	t.Parallel()
 	const rowSize, limitMB = 1000, 200

@@ -27,8 +27,8 @@ type opener struct {
 func (o opener) Connect(context.Context) (driver.Conn, error) { return o.d.Open(o.path) }
 func (o opener) Driver() driver.Driver                        { return o.d }
 
-// TestDriverSurvivesSwitchover checks that a database/sql pool that uses package sqldriver, without the
-// extension, can write after its node becomes primary.
+// TestDriverSurvivesSwitchover checks that a database/sql pool opened on a follower can write after that node
+// becomes primary. The pool uses package sqldriver and does not load lsnode's SQLite extension.
 func TestDriverSurvivesSwitchover(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})

@@ -79,14 +79,15 @@ func newSQLCluster(t *testing.T) *sqlCluster {
 	return m
 }
 
-// addKey returns a statement that generates count rows while holding the write lock, and then inserts one
-// row with key. If count is -1, the statement never finishes.
+// addKey returns a statement that inserts one row with the given key. To take time, the statement first counts
+// up to the count argument while holding the write lock. If count is -1, it never finishes.
 func addKey(key string, count int) string {
 	return fmt.Sprintf("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n LIMIT %d) "+
 		"INSERT INTO keys SELECT '%s', count(*) FROM n", count, key)
 }
 
-// open returns a stream with an open transaction that has inserted a row with key.
+// open starts a SQL session through n, begins a transaction and inserts a row with the given key. It returns
+// the session with the transaction still open.
 func (m *sqlCluster) open(n *testcluster.Node, key string) *sqlStream {
 	m.t.Helper()
 	s := &sqlStream{w: m.world}
@@ -96,8 +97,8 @@ func (m *sqlCluster) open(n *testcluster.Node, key string) *sqlStream {
 	return s
 }
 
-// checkOutcome restarts dead nodes and checks that got, the result of a statement, is one of want. The row
-// with key must exist exactly once if got is "done", and must not exist otherwise.
+// checkOutcome restarts dead nodes and checks that a statement's result (got) is among the wanted results. If
+// the statement succeeded, exactly one row must have the given key. Otherwise no row may have it.
 func (m *sqlCluster) checkOutcome(key, got string, want ...string) {
 	m.t.Helper()
 	for _, n := range m.Nodes {
@@ -122,7 +123,8 @@ func (m *sqlCluster) withConn(n *testcluster.Node, do func(*app.Conn) bool) bool
 	return do(c)
 }
 
-// waitWriteLock waits until the write lock on n's database is held or a result is available on answer.
+// waitWriteLock waits until the write lock on n's database is held, or until a statement's result has arrived
+// on the answer channel.
 func (m *sqlCluster) waitWriteLock(n *testcluster.Node, answer <-chan string) {
 	m.t.Helper()
 	m.waitUntil("a statement that writes", func() bool {
@@ -179,9 +181,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// Repeat the scenario, up to four times in total, if the client gets OutcomeUnknown. That happens if the
-		// primary is killed before it reports the commit's position, or if the election outlasts the client's
-		// timeout.
+		// Repeat the scenario, up to four times in total, if the client gets OutcomeUnknown. That happens if
+		// the primary is killed before it reports the commit's position. It also happens if the election takes
+		// too long to ask a new primary whether the commit survived.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
 			s := m.open(m.replica, key)
@@ -240,7 +242,8 @@ func TestSQLWhenTheWayBreaks(t *testing.T) {
 	m.checkOutcome("moved", s.run(m.otherVoters(m.primary())[0], "COMMIT"), done)
 }
 
-// workerBusy reports whether n's SQL worker process uses CPU time during the next 100 ms.
+// workerBusy reports whether n's SQL worker process uses more than one clock tick of user CPU time during the
+// next 100 ms.
 func workerBusy(n *testcluster.Node) bool {
 	used := func() (ticks int) {
 		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", n.PID()))
@@ -262,8 +265,8 @@ func workerBusy(n *testcluster.Node) bool {
 	return used() > before+1
 }
 
-// breakConnections shuts down the connections that the first node has opened to the second, simulating a
-// router that drops their state.
+// breakConnections shuts down the TCP connections that one node (from) has opened to another node's cluster
+// port (to). It simulates a router that drops their state.
 func breakConnections(from, to *testcluster.Node) error {
 	process, err := unix.PidfdOpen(from.PID(), 0)
 	if err != nil {

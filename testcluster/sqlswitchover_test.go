@@ -99,7 +99,7 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 	executed := make(chan []byte, 1)
 	go func() {
 		out, _ := exec.CommandContext(w.ctx, "sqlite3", first.DB(testcluster.DatabaseName), ".load "+so,
-			"SELECT lsnode_exec('INSERT INTO notes VALUES(2)')").CombinedOutput() // The output shows the error.
+			"SELECT lsnode_exec('INSERT INTO notes VALUES(2)')").CombinedOutput() // The test checks the output instead of the error.
 		executed <- out
 	}()
 	body := w.post(first, "/db/app/v3/pipeline", `{"requests":[{"type":"execute","stmt":{"sql":"INSERT INTO notes VALUES(1)"}}]}`)
@@ -129,7 +129,7 @@ func TestDisconnectCancelsForwardedWrite(t *testing.T) {
 	defer client.Wait()
 	defer disconnect()
 	client.Go(func() {
-		_, _ = follower.Run(ctx, "sql", "--time", "10m", testcluster.DatabaseName, // It fails when it is killed.
+		_, _ = follower.Run(ctx, "sql", "--time", "10m", testcluster.DatabaseName, // The command fails when the test cancels it.
 			"INSERT INTO notes WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT count(*) FROM n")
 	})
 	locked := func() bool {

@@ -12,10 +12,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestCopyFollowsArchive checks that a standby ("lsnode restore --follow"), which reads only the archive,
-// keeps up across a failover and a rollback. During the failover, a reader of the standby must see neither a
-// partial commit nor an older state. After the cluster is destroyed, the standby is promoted and must accept
-// writes.
+// TestCopyFollowsArchive checks that a standby keeps up across a failover and an "lsnode rollback". A standby
+// is a database that "lsnode restore --follow" updates from the archive alone.
+//
+// During the failover, a reader of the standby must see neither a partial commit nor an older state. After the
+// cluster is destroyed, the standby is promoted and must accept writes.
 func TestCopyFollowsArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{})

@@ -20,9 +20,11 @@ type steps struct {
 	seed uint64
 	base uint64 // TXID before the first commit
 
-	mu    sync.Mutex
-	begun []time.Time // start time of each commit, indexed from 1; guarded by mu
-	done  []time.Time // end time of each commit, indexed from 1; guarded by mu
+	mu sync.Mutex
+	// begun holds the start time of each commit, indexed by commit number from 1. It is guarded by mu.
+	begun []time.Time
+	// done holds the end time of each commit, indexed by commit number from 1. It is guarded by mu.
+	done []time.Time
 }
 
 // item is the content of one row of the item table.
@@ -46,7 +48,8 @@ func newSteps(w *world, primary *testcluster.Node) *steps {
 	return &steps{seed: w.rng.Uint64(), base: base, begun: []time.Time{{}}, done: []time.Time{{}}}
 }
 
-// changes returns the changes that the given commit makes. Row 0 stores the commit number.
+// changes returns the row changes of the commit with the given number. Every commit stores its own number in
+// the row with ID 0.
 func (s *steps) changes(commit int) []change {
 	rng := rand.New(rand.NewPCG(s.seed, uint64(commit)))
 	all := []change{{0, &item{n: int64(commit)}}}
@@ -86,7 +89,7 @@ func (s *steps) commit(c *app.Conn) error {
 	return nil
 }
 
-// run makes rate commits per second until ctx is done.
+// run commits transactions on c until ctx is done or a commit fails. The rate is in commits per second.
 func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 	tick := time.NewTicker(time.Second / time.Duration(rate))
 	defer tick.Stop()
@@ -102,7 +105,7 @@ func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 	}
 }
 
-// during makes commits on primary while f runs.
+// during commits transactions on the primary in the background while f runs. The rate is in commits per second.
 func (s *steps) during(w *world, primary *testcluster.Node, rate int, f func()) {
 	w.t.Helper()
 	c := w.openDB(primary)

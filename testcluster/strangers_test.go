@@ -16,7 +16,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// stranger returns a new node, not yet started, that will try to join the cluster with tokenFile.
+// stranger returns a new node, not yet started, that will try to join the cluster with the token in tokenFile.
 func (w *world) stranger(name, tokenFile string) *testcluster.Node {
 	n := testcluster.NewNode(w.Nodes[1].NodeConfig)
 	n.Name, n.TokenFile = name, tokenFile
@@ -38,8 +38,8 @@ func unusedAddress(w *world) string {
 	return l.Addr().String()
 }
 
-// TestStrangersGetNothing checks that a client without the token gets no data from the node-to-node port
-// and does not disturb the cluster.
+// TestStrangersGetNothing checks that a client without the cluster's secret token gets no data from the
+// node-to-node port and does not disturb the cluster.
 func TestStrangersGetNothing(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -98,7 +98,7 @@ func TestStrangersGetNothing(t *testing.T) {
 		conn.Close()
 	})
 
-	// As a control, a node that differs only in having the token can join.
+	// As a control, check that a node configured like the rejected ones can join if it has the correct token.
 	guest := w.stranger("guest", w.Nodes[1].TokenFile)
 	w.must(guest.Start())
 	if _, err := guest.WaitFor(w.ctx, "following", testcluster.IsFollowing); err != nil {
@@ -119,7 +119,7 @@ func TestStrangersGetNothing(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// nodeProtocols lists the ALPN protocol names that nodes use with each other.
+// nodeProtocols lists the ALPN protocol names that the test offers to a node without a client certificate.
 var nodeProtocols = []string{"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-stream/1", "lsnode-nats/1", "lsnode-pull/1"}
 
 func each(all []string) (one [][]string) {
@@ -136,8 +136,8 @@ func (w *world) status(n *testcluster.Node) testcluster.Status {
 	return s
 }
 
-// checkJoinRefused starts n and checks that it exits with an error about the token, without becoming a
-// member or receiving the database.
+// checkJoinRefused starts n and checks that it exits with an error about the cluster's token. The node must not
+// become a member or receive the database.
 func (w *world) checkJoinRefused(t *testing.T, n *testcluster.Node) {
 	t.Helper()
 	if err := n.Start(); err != nil {
@@ -156,8 +156,8 @@ func (w *world) checkJoinRefused(t *testing.T, n *testcluster.Node) {
 	}
 }
 
-// converse sends text and returns what it receives until the peer closes the connection or 300 ms have
-// passed.
+// converse sends text on conn and returns up to 4 KiB of the response. It reads until the peer closes the
+// connection or 300 ms have passed, and then closes conn.
 func converse(t *testing.T, conn net.Conn, text string) []byte {
 	t.Helper()
 	defer conn.Close()
@@ -167,6 +167,6 @@ func converse(t *testing.T, conn net.Conn, text string) []byte {
 	if _, err := io.WriteString(conn, text); err != nil {
 		return nil
 	}
-	got, _ := io.ReadAll(io.LimitReader(conn, 4<<10)) // a reset or timeout is expected
+	got, _ := io.ReadAll(io.LimitReader(conn, 4<<10)) // ignore the error: a connection reset or a timeout is expected
 	return got
 }

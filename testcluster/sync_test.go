@@ -65,14 +65,15 @@ func add(c *app.Conn, row int64) error { return c.Exec("INSERT INTO item(n) VALU
 type syncClients struct {
 	wg    sync.WaitGroup
 	mu    sync.Mutex
-	acked []int64       // Numbers of the rows whose sync succeeded; guarded by mu.
-	grown chan struct{} // closed and replaced whenever acked grows; guarded by mu
-	ends  []error       // final result of each finished client; guarded by mu
+	acked []int64 // Numbers of the rows whose sync succeeded; guarded by mu.
+	// grown is closed and replaced whenever another row has been synced. It is guarded by mu.
+	grown chan struct{}
+	ends  []error // final result of each finished client; guarded by mu
 }
 
-// startSyncClients starts count clients on n, which insert rows and sync after each insert. Each client stops
-// at its first error. If most is not 0, each client also stops after that many rows. The counter next
-// supplies the row numbers.
+// startSyncClients starts the given number of clients on n. Each client inserts rows and syncs after each
+// insert, until its first error. The argument named most limits the rows per client; 0 means no limit. The
+// shared counter supplies the row numbers.
 func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
 	c := &syncClients{grown: make(chan struct{})}
@@ -161,8 +162,8 @@ func (w *world) checkRows(n *testcluster.Node, rows []int64) {
 	}
 }
 
-// checkConcurrentSyncs runs 16 clients concurrently, and checks that every sync succeeds and that every
-// node has the rows.
+// checkConcurrentSyncs runs 16 concurrent clients that insert rows and sync after each insert. It checks that
+// every sync succeeds and that every node has the rows.
 func (w *world) checkConcurrentSyncs(primary *testcluster.Node) {
 	w.t.Helper()
 	var next atomic.Int64
@@ -308,7 +309,8 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 	for i := range w.Nodes {
 		old, heir := w.Nodes[i], w.Nodes[(i+1)%len(w.Nodes)]
 		if i == 0 {
-			// Make old the primary. Ignore the error, which is expected if it already is.
+			// Make sure that the node named old starts as the primary. The error can be ignored, because the
+			// test waits for that state below.
 			_, _ = heir.Run(w.ctx, "switchover", "--to", old.Name)
 		}
 		_, err := old.WaitFor(w.ctx, "it is primary", testcluster.IsPrimary)
@@ -318,7 +320,7 @@ func TestSwitchoverUnderSyncs(t *testing.T) {
 		began := time.Now()
 		_, err = heir.Run(w.ctx, "switchover", "--to", heir.Name)
 		w.must(err)
-		rows, _ := c.wait() // The clients stop with an error once old is no longer primary.
+		rows, _ := c.wait() // The clients stop with an error once their node is no longer primary.
 		synced = append(synced, rows...)
 		t.Logf("from %s to %s in %v after %d syncs", old.Name, heir.Name, time.Since(began).Round(time.Millisecond), len(rows))
 		w.checkRows(heir, synced)

@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoHosts is a cluster of two hosts with the archive as the third voter. It tracks the rows that have been
-// synced.
+// twoHosts is a cluster of two hosts in which the archive's object store casts the third vote in elections. It
+// tracks the rows that have been synced.
 type twoHosts struct {
 	*onS3
 	rows []int64
@@ -30,8 +30,8 @@ func twoHostOptions() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
-// waitVoting waits until the cluster has settled and the archive is ready to vote, so that either host may
-// fail. It returns the primary and the other node.
+// waitVoting waits until the cluster has settled and the archive is ready to act as the third voter, so that
+// either host may fail. It returns the primary and the other node.
 func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))
@@ -41,9 +41,9 @@ func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	return primary, a.Nodes[1-slices.Index(a.Nodes, primary)]
 }
 
-// syncRows starts clients on n and waits until they have synced the given number of rows. The clients
-// continue until n dies or is no longer primary. The returned function waits for the clients to stop, and
-// adds their synced rows to a.rows.
+// syncRows starts clients that insert rows on n and sync after each insert. It waits until they have synced the
+// given number of rows. The clients continue until their first error, such as when n dies. The returned
+// function waits for the clients to stop, and adds their synced rows to a.rows.
 func (a *twoHosts) syncRows(n *testcluster.Node, rows int) (end func()) {
 	a.t.Helper()
 	c := a.startSyncClients(n, 3, 0, &a.next)
@@ -116,8 +116,9 @@ func (a *twoHosts) dieInTurn() {
 // error).
 func second(_ *testcluster.Node, err error) error { return err }
 
-// TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The primary
-// continues while it can reach the archive. If only the other host can, that host takes over.
+// TestTwoHostsApart checks that two partitioned hosts are never writable at the same time. The archive's object
+// store is the third voter, so the primary continues while it can reach the archive. If only the other host can
+// reach the archive, that host takes over.
 func TestTwoHostsApart(t *testing.T) {
 	t.Parallel()
 	on, through := newOnHub(t, 6*time.Minute, twoHostOptions())
@@ -149,33 +150,36 @@ func TestTwoHostsApart(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestTwoHostsLost syncs commits while one of two hosts is down. The archive, as the third voter, then stores
-// these commits before regular archiving has uploaded them.
+// TestTwoHostsLost checks that synced commits survive the loss of both hosts, even before the periodic upload
+// to the archive. It syncs commits while one host is down, so the archive, which is the third voter, must store
+// them to form a quorum.
 //
-// The test then destroys both hosts. A restore, a promoted standby and a node bootstrapped from the archive
-// must all have the commits.
+// The test then destroys both hosts. A restore, a promoted standby ("lsnode restore --follow") and a node
+// bootstrapped from the archive must all have the commits.
 func TestTwoHostsLost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.startAll()
-	// Force an upload now. The archive can vote only after the first upload, which is otherwise ten minutes
-	// away.
+	// Force the first upload to the archive, which is otherwise ten minutes away. The archive's object store
+	// serves as this cluster's third voter, but only after that upload.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()
 	promoted := filepath.Join(t.TempDir(), "promoted.db")
 	following, stop := context.WithCancel(a.ctx)
 	time.AfterFunc(2*time.Second, stop)
-	// Create a standby. The command runs until the two-second timer cancels it, so ignore its error.
+	// Create a standby, a database file that follows the archive. The command runs until the two-second timer
+	// cancels it, so ignore its error.
 	_, _ = last.Exec(following, "restore", a.direct(), "-o", promoted, "--follow")
 	end := a.syncRows(first, 5)
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	// Regular archiving does not run during this test, so these rows reach the archive only because it stores
-	// synced commits as a voter.
+	// Sync more rows while one host is down. The archive is the third voter, so it must store each commit to
+	// form a quorum. The rows reach the archive in no other way, because no periodic upload is due during this
+	// test.
 	end = a.syncRows(last, 20)
 	last.Crash()
 	end()
@@ -196,9 +200,10 @@ func TestTwoHostsLost(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestNewDatabaseWithOneHost creates a database while one host is down, and syncs it before regular
-// archiving has uploaded any of it. The archive, as the third voter, must then hold the whole database. The
-// other host, a restore and a newly bootstrapped cluster must each be able to get it from there.
+// TestNewDatabaseWithOneHost creates a database while one of two hosts is down, and syncs it before any
+// periodic upload to the archive. The archive is the third voter, so it must then store the whole database to
+// form a quorum. The other host, a restore and a newly bootstrapped cluster must each be able to get the
+// database from the archive.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
@@ -210,8 +215,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// Force an upload now. The archive can vote only after the first upload, which is otherwise ten minutes
-	// away.
+	// Force the first upload to the archive, which is otherwise ten minutes away. The archive's object store
+	// serves as this cluster's third voter, but only after that upload.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

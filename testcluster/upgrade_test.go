@@ -25,7 +25,8 @@ const (
 	newVersion = "v9.2.0-rc.1"
 )
 
-// upgradeCluster is a cluster in which each node has its own binary file, bank writer and reader.
+// upgradeCluster is a cluster in which each node has its own copy of the lsnode binary. Each node also has one
+// test application that writes and one that reads.
 type upgradeCluster struct {
 	*world
 	programs map[string]string // paths of the binaries, by version
@@ -114,9 +115,10 @@ func (u *upgradeCluster) others(not *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(u.Nodes), func(n *testcluster.Node) bool { return n == not })
 }
 
-// checkVersionWarnings checks the warnings that "lsnode status" prints on n. If differ is true, the output
-// must say that the nodes run different versions. newer lists the nodes with a newer version than n. The
-// output must name them and ask for an upgrade if, and only if, there are any.
+// checkVersionWarnings checks the warnings that "lsnode status" prints on n. The differ argument specifies
+// whether the output must say that the nodes run different versions. The remaining arguments name the nodes
+// that are newer than n. If there are any, the output must list them and ask for an upgrade; otherwise it must
+// not ask.
 func (u *upgradeCluster) checkVersionWarnings(n *testcluster.Node, differ bool, newer ...string) {
 	u.t.Helper()
 	out, err := n.Run(u.ctx, "status")
@@ -177,8 +179,9 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
-// TestProgramReplacedWhileItRuns checks that a restarted guard runs the same executable as its node, even
-// if the file at that path has been upgraded, replaced with garbage, or removed.
+// TestProgramReplacedWhileItRuns checks that a node restarts its guard (a watchdog child process) from the
+// executable that the node itself is running. That must work even if the binary on disk has been upgraded,
+// replaced with garbage, or removed.
 func TestProgramReplacedWhileItRuns(t *testing.T) {
 	t.Parallel()
 	u := newUpgradeCluster(t)
@@ -204,7 +207,8 @@ func TestProgramReplacedWhileItRuns(t *testing.T) {
 		u.waitMore(u.banks[n], 10)
 	}
 	refused := u.banks[n].Last().Refused
-	n.Kill() // The restarted guard must make the database read-only when the node dies.
+	// The restarted guard (the node's watchdog process) must make the database read-only when the node dies.
+	n.Kill()
 	u.waitRefused(u.banks[n], refused, app.Clock())
 	u.primary(n)
 	u.install(n, newVersion)

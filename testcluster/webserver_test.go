@@ -53,12 +53,12 @@ func (w *webCluster) nginx(path string) string {
 	return address
 }
 
-// caddyfile adapts a Caddy configuration from the documentation, writes it to a file and returns the path.
-// number selects the code block, counted from 0. Caddy will listen on address. Each example upstream,
-// 10.0.0.N:port, is replaced by behind[node N].
+// caddyfile adapts a Caddy configuration from the documentation, writes it to a file and returns the path. The
+// number argument selects the code block, counted from 0. Caddy will listen on the given address. Each example
+// upstream, 10.0.0.N:port, is replaced by the Nth node's address from the map argument.
 //
-// All health checks go to the node health. Caddy uses one health check port for all upstreams, and in the
-// test all nodes share one IP address.
+// All health checks go to the node in the last argument. Caddy uses one health check port for all upstreams,
+// and the test's nodes share one IP address, so Caddy can check only one node.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -102,8 +102,8 @@ func (w *webCluster) checkBookmarkCookie(server, address string, primary *testcl
 	}
 }
 
-// documented reports whether the documentation allows a request to fail this way after the primary dies.
-// server names the web server, and failed describes the request and its error.
+// documented reports whether the documentation allows a certain request failure after the primary dies. The
+// arguments are the web server's name and a description of the request and its error.
 //
 // Only writes may fail. They get 502 if the outcome is unknown. Caddy before 2.7.5 also returns 503 while it
 // knows of no healthy node.
@@ -112,9 +112,9 @@ func documented(server, failed string) bool {
 		(strings.Contains(failed, ": 502 ") || server == "Caddy" && strings.HasSuffix(failed, ": 503 "))
 }
 
-// TestWebServers runs nginx and Caddy, configured as documented, in front of lsnode's proxies. Visitors
-// must read their own writes. When the primary and its application crash, only writes may fail, and only
-// with the documented status codes.
+// TestWebServers runs nginx and Caddy, configured as documented, in front of lsnode's HTTP proxies. Simulated
+// browsers must read their own writes. When the primary and its application crash, only writes may fail, and
+// only with the documented status codes.
 func TestWebServers(t *testing.T) {
 	t.Parallel()
 	nginx, caddy := installed(t, "nginx"), installed(t, "caddy")

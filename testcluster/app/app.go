@@ -81,7 +81,7 @@ type run struct {
 	flagSet    *flag.FlagSet
 	out        *json.Encoder
 	report     Report
-	reportedAt time.Time // when the last report was printed
+	reportedAt time.Time // when the last periodic report was printed
 
 	db               string
 	worker           int64
@@ -165,7 +165,7 @@ func (r *run) defineFlags(name string) {
 	r.flagSet = s
 }
 
-// maybeReport prints the report if the reporting interval has elapsed since the last one.
+// maybeReport prints the progress report, unless it already did so within the interval set by --every.
 func (r *run) maybeReport() error {
 	if time.Since(r.reportedAt) < r.reportInterval {
 		return nil

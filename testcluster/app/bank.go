@@ -39,8 +39,8 @@ func Prepare(path string, accounts int64) error {
 	return nil
 }
 
-// writer commits transactions that each add a row to the register table. It owns the connection and reopens
-// it after errors, as a real application would.
+// writer commits transactions that each add a row to the table "register". It owns its database connection and,
+// like a real application, can reopen it after an error.
 type writer struct {
 	*run
 	rng      *rand.Rand
@@ -66,8 +66,9 @@ func (r *run) newWriter() (*writer, error) {
 		w.remote = far
 	}
 	if r.url != "" || r.extension != "" {
-		// A commit sent to the cluster or made with lsnode.so returns only once it is durable on a quorum, so there
-		// is nothing to wait for.
+		// With --url, commits go through a node's HTTP API. With --extension, they go through lsnode's SQLite
+		// extension. Either way, a commit returns only once it is durable on a quorum, so no separate wait is
+		// needed.
 		w.ack = func() error { return nil }
 	}
 	if r.oracle != "" {
@@ -124,7 +125,8 @@ func (w *writer) reset() {
 	w.conn = nil
 }
 
-// exec runs a statement on the remote stream if there is one, and otherwise on the local connection.
+// exec runs a statement. It sends the statement to the nodes' HTTP API if --url is set, and otherwise uses the
+// local connection.
 func (w *writer) exec(query string, args ...any) error {
 	if w.remote != nil {
 		return w.remote.exec(query, args...)
@@ -137,7 +139,7 @@ func (w *writer) exec(query string, args ...any) error {
 	return err
 }
 
-// row runs a query on the current connection and scans the first value of its first row.
+// row runs a single-column query on the local connection and scans the first row into dest.
 func (w *writer) row(query string, dest any, args ...any) error {
 	stmt, err := w.prepared(query)
 	if err != nil {
@@ -156,9 +158,9 @@ func (w *writer) prepared(query string) (_ *sql.Stmt, err error) {
 	return w.stmts[query], err
 }
 
-// commit runs one transaction, which calls the callback change and inserts row seq into the table "register".
-// If the writer keeps a commit log (w.log), commit records the attempt there, and then the outcome if it is
-// known.
+// commit runs one transaction, which calls the change callback and inserts a row numbered seq into the table
+// "register". If the writer keeps a commit log (w.log), commit records the attempt there, and then the outcome
+// if it is known.
 //
 // Use [IsReadonly] and [IsBusy] to recognize retryable errors.
 func (w *writer) commit(seq int64, payload []byte, change func() error) error {
@@ -192,8 +194,9 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	return w.committed(seq)
 }
 
-// committed records a successful commit in w.log. If w.ack is set, it then waits until the commit is
-// durable on a quorum and, on success, records that too. It does nothing if w.log is nil.
+// committed records a successful commit in the writer's commit log. If w.ack is set, it then waits until the
+// commit is durable on a quorum and, on success, logs the commit as synced. It does nothing if the writer has
+// no commit log.
 func (w *writer) committed(seq int64) error {
 	if w.log == nil {
 		return nil
@@ -202,7 +205,8 @@ func (w *writer) committed(seq int64) error {
 		return err
 	}
 	if w.ack == nil || w.ack() != nil {
-		return nil // Without a successful sync, the commit is not marked as synced.
+		// The sync was skipped or failed. That is not an error, but the commit is not logged as synced.
+		return nil
 	}
 	w.report.Synced++
 	return w.log.Synced(seq, Clock())
@@ -311,11 +315,11 @@ func (r *run) write(ctx context.Context, step func(w *writer, seq int64) error) 
 	return nil
 }
 
-// handleError returns nil if the writer can retry after err, and otherwise returns err. Before returning
-// nil, it counts the error in the report and prepares for the retry.
+// handleError returns nil if the writer can retry after err, and otherwise returns err. Before returning nil,
+// it counts the error in the report and prepares for the retry.
 //
-// Busy errors and a remoteError are always retried. A read-only or missing database is retried with
-// --reopen, and a full or failing disk with --reopen or --full.
+// Busy errors and failures of statements sent to the cluster (remoteError) are always retried. A read-only or
+// missing database is retried with --reopen, and a full or failing disk with --reopen or --full.
 func (w *writer) handleError(ctx context.Context, err error) error {
 	switch sent := new(remoteError); {
 	case IsBusy(err):

@@ -22,11 +22,13 @@ import (
 // Digest summarizes a database in two ways: its raw pages, read without SQLite, and its content, read
 // through SQLite. It is only meaningful if the database is not being written.
 type Digest struct {
-	PageSize  int              `json:"page_size"`
-	PageCount uint32           `json:"page_count"`
-	Checksum  string           `json:"checksum"` // LTX checksum of all pages, as 16 hex digits
-	Content   string           `json:"content"`  // SHA-256 of schema and all rows
-	Rows      map[string]int64 `json:"rows"`     // row count per table
+	PageSize  int    `json:"page_size"`
+	PageCount uint32 `json:"page_count"`
+	// Checksum is the checksum of all pages, as 16 hex digits. It is computed as in LTX, the transaction file
+	// format.
+	Checksum  string           `json:"checksum"`
+	Content   string           `json:"content"` // SHA-256 of schema and all rows
+	Rows      map[string]int64 `json:"rows"`    // row count per table
 	Integrity string           `json:"integrity"`
 }
 
@@ -53,8 +55,8 @@ func (l Launcher) Digest(ctx context.Context, path string) (Digest, error) {
 
 func runDigest(ctx context.Context, r *run) error {
 	var d Digest
-	// Read and close the raw files first. Closing any descriptor for them later would release the POSIX locks
-	// that SQLite holds in this process.
+	// Read and close the raw files before SQLite opens the database. Closing a descriptor for them later would
+	// release the POSIX locks that SQLite holds in this process.
 	if r.raw {
 		if err := d.readPages(r.db); err != nil {
 			return err
@@ -170,7 +172,9 @@ func (d *Digest) sumPages(main, wal *os.File, frames map[uint32]int64) error {
 			return fmt.Errorf("read page %d: %w", no, err)
 		}
 		if no == 1 {
-			page[4+18] = 2 // Byte 18 marks a replica as read-only. Reset it so that replica and primary match.
+			// Byte 18 of the database header is SQLite's write version, which lsnode changes to make a replica
+			// read-only. Use the normal value, so that a replica and the primary have the same checksum.
+			page[4+18] = 2
 		}
 		sum ^= 1<<63 | crc64.Checksum(page, table)
 	}

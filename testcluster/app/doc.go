@@ -1,14 +1,15 @@
 // Package app provides the workloads that lsnode is tested with. Most are ordinary applications that use a
-// SQLite file and are unaware of lsnode. Each runs in its own process, because file locks, mapped memory
-// and SQLite's caches behave differently within a single process.
+// SQLite file and are unaware of lsnode. Each runs in its own process, because file locks, mapped memory and
+// SQLite's caches behave differently within a single process.
 //
 //	test, demo, bench ── Launcher.Start ──▶ the same binary, calling Main
 //	      ▲                                    │
 //	      └───── one JSON [Report] per line ◀──┘ stdout
 //
-// An application runs in the same binary as its launcher: a test binary (whose TestMain checks [EnvName]),
-// `lsnode demo-app`, or the benchmark. The first five applications below record each commit in the table
-// "register" and, optionally, in an [oracle.Log].
+// An application runs in the same binary as its launcher, such as a test binary (whose TestMain checks
+// [EnvName]), `lsnode demo-app`, or the benchmark. The first five applications below add a row to the table
+// "register" in each transaction, except for VACUUM. They can also record these commits in a file, an
+// [oracle.Log], for later verification.
 //
 //	bank        transfers money between accounts, keeping the total constant
 //	register    appends rows of various sizes
@@ -31,6 +32,6 @@
 //	claim       commits once to each database in a directory as soon as it is writable
 //	mark, carry, land, spot  measure the lowest possible lag, without lsnode
 //
-// Every application runs until SIGTERM or until its work is done, and then prints a final report. It exits
-// with status 0, or with 1 if it failed or a check was violated.
+// Every application runs until SIGTERM or until its work is done, and then prints a final report. The exit
+// status is 0 on success, 1 after an error or a failed check, and 2 for invalid arguments.
 package app

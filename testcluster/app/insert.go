@@ -79,8 +79,8 @@ func runInsert(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// waitUntilDue blocks until step n is due and returns the [Clock] time from which to measure its latency.
-// For a step that is already overdue, that is the time it was due.
+// waitUntilDue blocks until the nth operation is due at the rate set by --rate. It returns the [Clock] time
+// from which to measure the operation's latency. For an overdue operation, that is the time it was due.
 func (r *run) waitUntilDue(start, n int64) int64 {
 	if r.rate <= 0 {
 		return Clock()

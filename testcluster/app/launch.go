@@ -27,19 +27,23 @@ type Report struct {
 	// Seq is the highest sequence number or row ID that the application has written or seen. For the "reader"
 	// and "hold" applications, it is the sum of the highest numbers seen from each writer.
 	Seq int64 `json:"seq,omitempty"`
-	// [Clock] time of the first success since the last rejection or restart; in benchmarks, the start time
-	First    int64 `json:"first,omitempty"`
-	Last     int64 `json:"last,omitempty"`     // [Clock] time of the latest success; for "load", the end time
-	Refused  int64 `json:"refused,omitempty"`  // attempts rejected, usually as read-only
-	Failed   int64 `json:"failed,omitempty"`   // attempts that failed, usually with a disk error
+	// First is the [Clock] time of the application's first successful operation, such as a commit or a read. It
+	// is reset when a write is rejected or the application restarts. Some benchmark workloads set it to their
+	// start time instead.
+	First int64 `json:"first,omitempty"`
+	// Last is the [Clock] time of the latest successful operation. For the "load" application, it is the end
+	// time.
+	Last     int64 `json:"last,omitempty"`
+	Refused  int64 `json:"refused,omitempty"`  // write attempts that were rejected, usually because the database was read-only
+	Failed   int64 `json:"failed,omitempty"`   // commits or checkpoints that failed, usually with a disk error
 	Restarts int64 `json:"restarts,omitempty"` // restarts of a supervised application
 	Synced   int64 `json:"synced,omitempty"`   // commits confirmed as durable on a quorum
 	Busy     int64 `json:"busy,omitempty"`     // attempts that failed with "busy" or "locked"
 	// Unseen counts commits made through the SQL function lsnode_exec that were not yet visible in the local
 	// database when the function returned.
 	Unseen  int64  `json:"unseen,omitempty"`
-	Slowest int64  `json:"slowest,omitempty"` // duration of the slowest success, in nanoseconds
-	Slow    int64  `json:"slow,omitempty"`    // successes that took longer than --limit
+	Slowest int64  `json:"slowest,omitempty"` // duration of the slowest successful operation, in nanoseconds
+	Slow    int64  `json:"slow,omitempty"`    // successful operations that took longer than --limit
 	Error   string `json:"error,omitempty"`   // the error or failed check that ended the run
 	// Values holds the samples of a benchmark workload, in nanoseconds. Each workload documents their meaning.
 	Values []int64 `json:"values,omitempty"`
@@ -70,7 +74,7 @@ type Child struct {
 	exited  chan struct{} // closed once the process has exited and its output is read
 
 	mu      sync.Mutex
-	last    Report        // guarded by mu
+	last    Report        // the application's latest report; guarded by mu
 	updated chan struct{} // closed and replaced with each report; guarded by mu
 	err     error         // why the application failed, or nil; guarded by mu until exited is closed
 }
@@ -92,7 +96,8 @@ func (l Launcher) Start(name string, args ...string) (*Child, error) {
 		return nil, fmt.Errorf("start application %s: %w", name, err)
 	}
 	c.last.App = name
-	go c.readReports(out) // closes c.exited, which unblocks Wait and Kill
+	// This goroutine ends when the process exits. It then closes c.exited, which unblocks Wait and Kill.
+	go c.readReports(out)
 	<-c.started
 	return c, nil
 }
@@ -157,9 +162,9 @@ func (c *Child) Wait() (Report, error) {
 	return c.last, c.err
 }
 
-// WaitFor blocks until ok returns true for the latest report. It returns an error if ctx is done first, or
-// if the application exits with an error or without such a report. The argument named "what" describes the
-// condition in error messages.
+// WaitFor blocks until the ok callback returns true for the latest report. It returns an error if ctx is done
+// first. If the application exits during the wait, WaitFor fails unless the exit was clean and the callback
+// accepts the final report. The argument named "what" describes the condition in error messages.
 func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) (Report, error) {
 	for {
 		last, newer := c.newest()
@@ -180,13 +185,14 @@ func (c *Child) WaitFor(ctx context.Context, what string, ok func(Report) bool) 
 	}
 }
 
-// ErrEnded is wrapped by the error from [Child.WaitFor] when the application exits while WaitFor is waiting.
+// ErrEnded is wrapped by the error from [Child.WaitFor] if the wait failed because the application exited.
 var ErrEnded = errors.New("it was to go on")
 
 // Finish sends SIGTERM to the application and waits for its final report. If it has not exited after 20
 // seconds, Finish kills it and returns an error.
 func (c *Child) Finish() (Report, error) {
-	// Signal only the process, not its group. Its subprocesses exit when it closes their stdin.
+	// Signal only the application, not its process group. Its subprocesses exit when the application closes
+	// their stdin.
 	if err := c.cmd.Process.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return Report{}, fmt.Errorf("end application: %w", err)
 	}
@@ -200,7 +206,7 @@ func (c *Child) Finish() (Report, error) {
 	}
 }
 
-// Kill sends SIGKILL and waits for the process to exit.
+// Kill sends SIGKILL to the application and its subprocesses, and waits for the application to exit.
 func (c *Child) Kill() {
 	c.signal(syscall.SIGKILL)
 	<-c.exited

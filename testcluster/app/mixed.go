@@ -9,9 +9,10 @@ import (
 // growStep limits the payload of each transaction that grows the database to the --grow-to size.
 const growStep = 32 << 20
 
-// runMixed commits a mix of transfers, inserts, repeated updates, deletes, schema changes and large
-// payloads, with an occasional VACUUM and, with --blob, a very large blob. Every transaction except VACUUM
-// adds a register row. With --grow-to, it first grows the database to that size.
+// runMixed commits a mix of money transfers, inserts, repeated updates, deletes, schema changes and large
+// payloads. It occasionally runs VACUUM and, with --blob, writes a very large blob. Every transaction except
+// VACUUM also adds a numbered row to the table "register", so that tests can detect lost commits. With
+// --grow-to, it first grows the database to that size.
 func runMixed(ctx context.Context, r *run) error {
 	grown := false
 	return r.write(ctx, func(w *writer, seq int64) error {

@@ -69,8 +69,9 @@ type prober struct {
 	longLived *Conn
 }
 
-// round attempts a write on a fresh connection and then on the long-lived one. If the long-lived connection
-// is not open, round only opens it. It returns the lines to append to the --intervals file.
+// round attempts a write on a fresh connection and then on the long-lived connection. If the long-lived
+// connection is not open, round opens it without attempting a write. It returns the lines to append to the
+// --intervals file.
 func (p *prober) round() (note string, err error) {
 	fresh, err := Open(p.db, Settings{Busy: probeBusy})
 	if err != nil {
@@ -89,7 +90,8 @@ func (p *prober) round() (note string, err error) {
 		return note, err
 	}
 	if strings.HasPrefix(note, "W") && !strings.HasPrefix(second, "W") {
-		// A connection that has seen the database as read-only stays read-only, so replace it.
+		// The fresh connection could write, but the long-lived one could not. A connection that has seen the
+		// database as read-only stays read-only, so close the long-lived one. The next call reopens it.
 		err = p.longLived.Close()
 		p.longLived = nil
 		return note, err
@@ -130,14 +132,15 @@ func (r *run) probe(c *Conn) (note string, err error) {
 	return "", fmt.Errorf("probe: %w", err)
 }
 
-// Window is an interval on [Clock] in which a node accepted writes. It spans a series of successful probes
-// with no rejected probe in between.
+// Window is a time interval on [Clock]. [Windows] returns one for each period in which a node accepted the
+// test's write attempts and rejected none.
 type Window struct {
 	From, Until int64
 }
 
-// Windows parses the prober's output file at path and returns the intervals in which the node accepted
-// writes. Probes that overlap an interval in except are ignored, and no result spans an interval in except.
+// Windows parses the output file of the "prober" application and returns the intervals in which the node
+// accepted writes. The optional arguments are periods to exclude. Write attempts that overlap an excluded
+// period are ignored, and no returned interval extends across such a period.
 func Windows(path string, except ...Window) ([]Window, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -178,7 +181,8 @@ func overlaps(all []Window, w Window) bool {
 	return yes
 }
 
-// Overlap returns the first pair of windows, one from a and one from b, that overlap.
+// Overlap returns the first pair of time intervals, one from a and one from b, that overlap. The last result is
+// false if there is no such pair.
 func Overlap(a, b []Window) (x, y Window, overlap bool) {
 	for _, x := range a {
 		for _, y := range b {

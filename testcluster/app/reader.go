@@ -13,9 +13,11 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// stateQuery reads four values in one statement, and thus from one snapshot: the sum of all balances, the
-// expected sum, the sum of the writers' last sequence numbers, and the number of writers for which the
-// tables "register" and "last" disagree.
+// stateQuery reads four values in one statement, and thus from one snapshot:
+//   - the sum of all account balances;
+//   - the expected sum;
+//   - the sum of the writers' last sequence numbers;
+//   - the number of writers whose last sequence number differs between the tables "register" and "last".
 const stateQuery = `SELECT (SELECT sum(balance) FROM account) || '|' || (SELECT value FROM meta WHERE name='total')
  || '|' || (SELECT coalesce(sum(seq),0) FROM last)
  || '|' || (SELECT count(*) FROM last l WHERE l.seq<>(SELECT max(seq) FROM register r WHERE r.worker=l.worker))`
@@ -92,8 +94,8 @@ func runReader(ctx context.Context, r *run) (err error) {
 	return nil
 }
 
-// missing reports whether err was caused by a missing database file, including one that disappeared while
-// it was being opened.
+// missing reports whether err can be explained by a database that is absent or not set up yet. Any non-nil
+// error counts if the database file does not exist now.
 func (r *run) missing(err error) bool {
 	_, gone := os.Stat(r.db)
 	return err != nil && (isMissing(err) || os.IsNotExist(gone))
@@ -124,8 +126,8 @@ func (r *run) readFrom(ctx context.Context, start time.Time, n int64, notes io.W
 	return n, nil
 }
 
-// readOnce runs one query and checks the result. It then writes the time and the sequence number it saw to
-// notes.
+// readOnce reads the database once and checks the invariants. It then writes a line to notes with the time and
+// the sum of the writers' last sequence numbers.
 func (r *run) readOnce(c client, n int64, notes io.Writer) error {
 	startedAt := time.Now()
 	line, err := c.queryState()
@@ -185,7 +187,8 @@ func (r *run) waitForTables(ctx context.Context) error {
 		if err == nil {
 			return nil
 		}
-		// A connection to lsnode's empty placeholder file gets SQLITE_NOTADB once the real replica is installed.
+		// Keep waiting on SQLITE_NOTADB too. lsnode creates an empty placeholder file before it installs a
+		// replica, and a connection to the placeholder gets that error once the replica is installed.
 		if !isMissing(err) && !isCode(err, sqlite3.ErrNotADB) && !strings.Contains(err.Error(), "no such table") {
 			return fmt.Errorf("wait for tables: %w", err)
 		}
