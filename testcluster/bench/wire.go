@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// wire measures the lower limit for replication lag on this machine: moving one page from file to file with
-// two inotify notifications and one TCP connection, and no other work.
+// wire measures the lowest replication lag that this machine allows. It moves one page from one file to another
+// with two inotify notifications and one TCP connection, and does no other work.
 func (b *bench) wire(ctx context.Context, rates ...int) error {
 	samples := make([][]int64, len(rates))
 	medians := make([][]float64, len(rates))

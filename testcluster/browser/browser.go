@@ -31,7 +31,7 @@ type Page struct {
 	shots   string // screenshot directory; empty disables screenshots
 
 	mu       sync.Mutex
-	problems []string // external requests and page errors; guarded by mu
+	problems []string // requests to other origins, and errors in the page; guarded by mu
 }
 
 // Open starts a browser and loads the web page of the node at address.
@@ -128,7 +128,8 @@ func Eval[T any](p *Page, expression string) (T, error) {
 	return v, nil
 }
 
-// WaitText polls the text of an element until it satisfies ok, and returns it.
+// WaitText polls the text of the element with the given ID until the ok callback accepts it, and returns the
+// text. It returns an error if ctx is done first.
 func (p *Page) WaitText(ctx context.Context, id, what string, ok func(string) bool) (string, error) {
 	for {
 		text, err := p.Text(id)

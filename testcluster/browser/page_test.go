@@ -28,8 +28,8 @@ func TestMain(m *testing.M) {
 //go:embed audit.js
 var audit string
 
-// fixture is a cluster with an archive and a writer on each node, and a browser that shows the last node's
-// page. Tests with a fake node use only the browser.
+// fixture holds a test cluster and a browser that shows the last node's page. The cluster has an archive, and a
+// writing application runs on each node. Tests with a fake node use only the browser.
 type fixture struct {
 	*testcluster.Cluster
 	t     *testing.T
@@ -179,8 +179,9 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// With two hosts, the page shows the archive as the third voter and whether its vote is needed. It warns
-// that no host may fail when the archive is unreachable.
+// In a cluster of two hosts, the page shows the archive as the third voter, and shows whether its vote is
+// needed. If a host is down or the archive is unreachable, the page warns that the cluster cannot survive
+// another host failure.
 func TestPageWithArchiveVote(t *testing.T) {
 	s := newFixture(t, 2, "--archive-votes")
 	s.wait("vote", "third voter, on standby: one host may fail")
@@ -197,7 +198,8 @@ func TestPageWithArchiveVote(t *testing.T) {
 
 	archive := filepath.Join(s.Dir, "archive")
 	s.must(os.Rename(archive, archive+"-away"))
-	s.must(os.WriteFile(archive, nil, 0o600)) // a regular file prevents recreating the directory
+	// Put a regular file at the archive's path, so that lsnode cannot recreate the directory.
+	s.must(os.WriteFile(archive, nil, 0o600))
 	s.wait("vote", "is unreachable", "No host may fail now")
 	s.wait("nodes", "archive\tthird voter\tyes\tno")
 	s.wait("summary", "no host may fail now")
@@ -206,8 +208,8 @@ func TestPageWithArchiveVote(t *testing.T) {
 	}
 }
 
-// waitPlot waits until each follower has a line in the lag plot and a link in the topology diagram. It then
-// checks that the lag table has data.
+// waitPlot waits until each follower has a line in the page's replication lag plot and a link in its topology
+// diagram. It then checks that the table of lag values has data.
 func (s *fixture) waitPlot(followers int) {
 	s.t.Helper()
 	for {

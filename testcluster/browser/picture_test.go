@@ -24,7 +24,7 @@ func TestPicture(t *testing.T) {
 	}
 	s := newFixture(t, 3)
 	s.wait("summary", "all 3 nodes are alive")
-	time.Sleep(5 * time.Second) // let the browser's startup load subside
+	time.Sleep(5 * time.Second) // let the CPU load from the browser's startup subside
 	first, err := s.WaitPrimary(s.ctx)
 	s.must(err)
 	first.Kill()

@@ -74,7 +74,8 @@ func TestPageAsksForAToken(t *testing.T) {
 	server.Config.BaseContext = func(net.Listener) context.Context { return base }
 	server.Start()
 	defer server.Close()
-	defer end() // end the event streams first, or Close blocks
+	// End the event streams first, because server.Close blocks while one is open.
+	defer end()
 	s := &fixture{t: t, ctx: ctx}
 	s.open(strings.TrimPrefix(server.URL, "http://"))
 	s.wait("summary", "This node requires a token.")

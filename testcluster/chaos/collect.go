@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// collect stops the load, waits until all replicas are equal, and adds the data that the checker needs to
-// the history.
+// collect ends a run: it stops the load and waits until all replicas are equal. It then adds the commits, reads
+// and final database contents to the run's history file, to be checked later.
 func (s *scenario) collect(ctx context.Context) error {
 	s.stopWriters()
 	ctx, cancel := context.WithTimeout(ctx, convergeTimeout)
@@ -83,8 +83,9 @@ func (s *scenario) collectReads(n *testcluster.Node, database, client, failed st
 	return err
 }
 
-// collectCopies adds a database's attempted commits to the history. It also adds the rows that each node
-// has in its replica, in quarantine, and in files that it renamed to make room for the replica.
+// collectCopies adds a database's attempted commits to the run's history file. It also adds the rows that each
+// node has in three places: its replica, its quarantine directory, and files that it renamed to make room for
+// the replica.
 func (s *scenario) collectCopies(ctx context.Context, database string, digests map[*testcluster.Node]app.Digest) error {
 	notes, crcs, err := s.recordedCommits(database)
 	if err != nil {
@@ -130,7 +131,7 @@ func (s *scenario) recordedCommits(database string) ([]oracle.Note, map[oracle.K
 // collectQuarantined records the rows in a node's quarantine entries for a database.
 func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, database string,
 	crcs map[oracle.Key]uint32) error {
-	// The pattern also matches data directories that a fault has renamed.
+	// The pattern also matches the node's earlier data directories, which an injected fault has renamed.
 	entries, err := filepath.Glob(filepath.Join(n.DataDir+"*", "quarantine", "*", "entry.json"))
 	if err != nil {
 		return err
@@ -154,7 +155,9 @@ func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, 
 		}
 		rows, err := oracle.Rows(ctx, filepath.Join(filepath.Dir(path), e.File))
 		if err != nil {
-			continue // Skip an unreadable file. Commits that only it contains will be reported as missing.
+			// Skip an unreadable file. The history check reports commits that only this file contains as
+			// missing.
+			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: e.ID, Commits: e.Logged + e.Uncaptured, Exact: e.Exact}
 		c.SetRows(rows, crcs)
@@ -173,7 +176,9 @@ func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, dat
 	for _, path := range files {
 		rows, err := oracle.Rows(ctx, path)
 		if err != nil {
-			continue // a replaced file need not be a valid database
+			// Skip an unreadable file. The file that lsnode renamed to make room for its replica need not be a
+			// valid database.
+			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}
 		c.SetRows(rows, crcs)

@@ -73,9 +73,9 @@ func (a *injector) fillDisk(n *testcluster.Node) error {
 	return a.FreeDisk(n)
 }
 
-// strayWrite clears the read-only marker in the header of a follower's replicas and writes to them. During
-// the writes, lsnode is either running or down, at random. Every write that succeeds must end up in
-// quarantine.
+// strayWrite injects writes on a follower: it clears the read-only flag in the header of each replica and
+// commits to the replica. During the writes, lsnode is either running or down, at random. Every write that
+// succeeds must end up in quarantine, the directory where lsnode saves commits that it discards.
 func (a *injector) strayWrite() error {
 	n, err := a.follower()
 	if err != nil {
@@ -133,8 +133,8 @@ func (a *injector) wipeHost(n *testcluster.Node) error {
 	for _, c := range a.hosts[n].readers {
 		c.Kill()
 	}
-	// Rename the data directory instead of deleting it, so that the checker can still count its quarantined
-	// commits.
+	// Rename the data directory instead of deleting it. It may hold discarded commits that lsnode saved
+	// (quarantined), and the checks at the end of the run must still find them.
 	gone := os.Rename(n.DataDir, fmt.Sprintf("%s%s%d", n.DataDir, goneInfix, app.Clock()))
 	if err := errors.Join(gone, os.RemoveAll(filepath.Dir(n.DB(testcluster.DatabaseName)))); err != nil {
 		return err
@@ -159,7 +159,8 @@ func (a *injector) wipeFollower() error {
 // It is large enough for the download to take noticeable time.
 const bulkBytes = 40 << 20
 
-// withBulk grows the databases to bulkBytes in total.
+// withBulk adds about bulkBytes of data, divided among the databases, so that a node needs noticeable time to
+// download them.
 func (u *setup) withBulk(Options) { u.bytes = bulkBytes / int64(len(u.Databases)) }
 
 // killWhileSeeding kills a node repeatedly while it receives its initial replica.

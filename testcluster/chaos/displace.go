@@ -23,23 +23,25 @@ type displacement struct {
 	description string
 	idle        bool // stop the host's applications before changing the files
 	down        bool // stop the applications and lsnode before changing the files
-	busy        bool // keep the applications running, so that their connections stay open
-	// Apply this fault only to followers. On the primary, the application would commit to the replacement file.
+	busy        bool // Never stop the applications, so that their connections stay open.
+	// followerOnly restricts the fault to followers. On the primary, the application would commit to the
+	// replacement file.
 	followerOnly bool
-	// mixed is true if SQLite may read a mixture of the old file and its replacement. For example, the
-	// replacement may be combined with the old file's WAL. Any fault counts as mixed if applications keep the
-	// old file open, because they may write to the replacement's WAL.
+	// mixed is true if SQLite may read a mixture of the old database file and its replacement, such as the
+	// replacement combined with the old WAL. It is also set at run time if applications keep the old file open,
+	// because they may write to the replacement's WAL.
 	//
-	// After such a fault, the history checker tolerates the loss of commits made to the replacement.
+	// If mixed is true, the checks at the end of the run tolerate the loss of commits made to the replacement.
 	mixed bool
-	// inPlace marks a fault that overwrites the existing file and leaves its WAL in place. A follower may then
-	// combine the new content with the old WAL, so the fault sets mixed unless it targets the primary.
+	// inPlace marks a fault that overwrites the existing database file and leaves its WAL in place. On a
+	// follower, SQLite may then combine the new content with the old WAL. The checks at the end of the run
+	// therefore tolerate the loss of commits made to the replacement, unless the fault targets the primary.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
 }
 
-// displacementTarget identifies the database file that a displacement affects.
+// displacementTarget identifies the database file that an injected fault removes or replaces.
 type displacementTarget struct {
 	primary, node *testcluster.Node
 	name          string // database name
@@ -65,7 +67,8 @@ var (
 		prepare: (*injector).makeDivergedBackup, do: func(_ *injector, d displacementTarget) error {
 			return command("cp", d.replacement, d.path)
 		}}
-	// In the next two cases the -shm file stays in use, so the WAL index lists frames that the -wal file lacks.
+	// walRemoved deletes the -wal file while applications keep the -shm file open. The WAL index in the -shm
+	// file then lists frames that no longer exist. fileCopiedSlowly has the same effect.
 	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
 		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
 	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
@@ -79,7 +82,8 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		// These errors mean that lsnode recreated the file before the application could.
+		// This fault removes the database file and creates a new one, as an application would. These errors
+		// mean that lsnode recreated the file first, which is not a failure.
 		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) {
 			return nil
 		}
@@ -90,8 +94,8 @@ var (
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.replacement, d.path))
 		}}
 	fileRestoredWAL = displacement{description: "restored from a backup with its WAL", idle: true, prepare: (*injector).makeHotBackup,
-		// Copy both files with one cp. If the database were opened before its WAL arrived, their contents would be
-		// mixed.
+		// Copy the backup's database file and its WAL with one cp, to keep the delay between them short. A
+		// process that opens the database during that delay would pair it with a different WAL.
 		do: func(_ *injector, d displacementTarget) error {
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"),
 				command("cp", d.replacement, d.replacement+"-wal", filepath.Dir(d.path)))
@@ -109,21 +113,22 @@ var (
 			if !slices.Contains(d.node.Args, "--replace") {
 				d.node.Args = append(d.node.Args, "--replace")
 			}
-			// Rename the directory: lsnode no longer sees it, but the checker can still count its quarantined commits.
+			// Rename the data directory instead of deleting it. lsnode no longer sees it, but the checks at the
+			// end of the run can still find the discarded commits that lsnode saved there.
 			return os.Rename(d.node.DataDir, fmt.Sprintf("%s%s%d", d.node.DataDir, goneInfix, app.Clock()))
 		}}
 )
 
-// goneInfix marks the names of data directories that a fault has renamed.
+// goneInfix is part of the new name of a data directory that a fault renames to simulate its loss.
 const goneInfix = ".gone-"
 
 // withSupervisor makes the writers restart after any error. Faults that replace the database file need this,
 // because a writer may then open a file that is not a valid database.
 func (u *setup) withSupervisor(Options) { u.writerFlags = append(u.writerFlags, "--supervised") }
 
-// displace returns a fault that applies one of the given displacements, chosen at random. The target is the
-// primary, a follower, or one of them during a switchover. Applications either keep running, or are stopped
-// first and restarted afterwards.
+// displace returns a fault that removes or replaces a database's files in one of the given ways, chosen at
+// random. The target is the primary, a follower, or one of them during a switchover. Applications either keep
+// running, or are stopped first and restarted afterwards.
 func displace(hows ...displacement) func(*injector) error {
 	once := displaceOnce(hows)
 	return func(a *injector) error {
@@ -186,18 +191,21 @@ func displaceOnce(hows []displacement) func(*injector) error {
 		if err == nil && role == "the primary" {
 			old := d.node
 			if how.down {
-				old = nil // Accept any node as the new primary: the old one may be reseeded and elected again.
+				// Setting old to nil makes awaitTakeover accept a commit on any node. The restarted primary may
+				// download the database again and win the next election.
+				old = nil
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		// Give the node time to notice the changed file. Until it does, the old WAL can make the file look like a
-		// valid replica.
+		// Give the node time to notice that its database file was replaced. Until then, reads may return pages
+		// from the old WAL, so the file can appear to be an up-to-date replica.
 		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// A replacement file may already contain the row that awaitCommit waits for below. So first wait
-			// until the node serves all databases, which shows that it has replaced that file.
+			// The next step treats the node as recovered once its database contains a known row. The file that
+			// the fault left behind may already contain that row. So first wait until the node serves its
+			// databases, which shows that lsnode has dealt with that file.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -215,8 +223,9 @@ func displaceOnce(hows []displacement) func(*injector) error {
 	}
 }
 
-// displaceNow removes or replaces the database file as described by how, and returns the fault's start time.
-// It first kills the node's read and write probes, because their results would be undefined.
+// displaceNow removes or replaces the database file as the how argument describes, and returns the fault's
+// start time. It first kills the test processes that read the node's databases or probe whether they are
+// writable, because their results would be undefined.
 func (a *injector) displaceNow(how *displacement, d displacementTarget, role string) (int64, error) {
 	h := a.hosts[d.node]
 	for _, c := range slices.Concat(slices.Collect(maps.Values(h.probers)), slices.Collect(maps.Values(h.readers))) {
@@ -284,7 +293,7 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 }
 
 // foreignWorker is the index of the test writer that commits to replacement files, which do not belong to the
-// cluster. It is the highest index that [scenario.worker] can encode.
+// cluster. It is the highest index that fits in the last two digits of a writer ID (see [scenario.worker]).
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -301,9 +310,11 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 	return err
 }
 
-// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that the
-// commit added. Earlier backups lack that row, so the row distinguishes a replica from a backup. If a commit
-// does not reach all nodes, as after a failover, awaitMarkerCommit tries a later one.
+// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that the commit
+// added. Backups taken earlier lack that row. So after a fault replaces a replica with such a backup, the row's
+// return shows that lsnode has repaired the replica.
+//
+// If a commit does not reach all nodes, as after a failover, awaitMarkerCommit tries a later one.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
@@ -341,8 +352,8 @@ func (a *injector) awaitCommit(row oracle.Key, path string) error {
 	return nil
 }
 
-// awaitStarted waits until n serves all databases. It restarts n as often as needed, because n exits if it
-// tries to join while the cluster has no leader.
+// awaitStarted waits until n serves the workload's databases. If n exits in the meantime, for example because
+// it cannot rejoin the cluster yet, awaitStarted restarts it.
 func (a *injector) awaitStarted(n *testcluster.Node) error {
 	for {
 		if err := a.settle(a.ctx); err != nil {

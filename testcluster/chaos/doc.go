@@ -1,5 +1,5 @@
-// Package chaos runs lsnode under load, injects faults, records the run in a history file, and checks that
-// file afterwards.
+// Package chaos runs lsnode under load, injects faults, records the run in a history file, and checks that file
+// afterwards.
 //
 //	Plans ─▶ Run: cluster in namespaces ─┬─ writers on every node ───────────┐
 //	(seed)                               ├─ probers: which node is writable  │
@@ -8,19 +8,19 @@
 //	                                     └─ status of every node: epochs     │
 //	                                        recover, stop, compare replicas ─┘
 //
-// If the cluster has an archive on its network, a standby replica follows the archive. Its reader must
-// never see it go back, and it must have every commit at the end.
+// If the cluster archives to an S3 server in its virtual network, an extra replica follows that archive. The
+// replica must never revert to an older state, and it must have all of the cluster's commits at the end.
 //
-// A run combines one workload with one fault. The printed seed determines when a fault strikes and which
-// nodes it affects. It does not control process scheduling, so a seed reproduces the plan but not the exact
-// run. A saved history can be checked again.
+// A run combines one workload with one fault. The printed seed determines when a fault strikes and which nodes
+// it affects. It does not control process scheduling, so a seed reproduces the plan but not the exact run. A
+// saved history can be checked again.
 //
 // By default this command runs every combination once:
 //
 //	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
 //
-// A run needs no operator. Nodes that exit are restarted, as a supervisor would do, and everything else
-// must recover automatically.
+// A run needs no operator. Nodes that exit are restarted, as a supervisor would do, and everything else must
+// recover automatically.
 //
 // To add a fault, write a function and add an entry to the faults table. The entry may request a special
 // cluster, for example with small disks, extra flags, or an external service that can be killed.

@@ -123,7 +123,7 @@ var faults = []fault{
 		description: "the network is bad, and something is killed or stands still meanwhile",
 		inject:      (*injector).several},
 
-	// Two hosts and a voting archive.
+	// Faults for a cluster of two hosts, in which the archive casts the third vote.
 	{name: "two-kill-primary", description: "the primary's lsnode is killed",
 		prepare: (*setup).withTwo, inject: two((*injector).killPrimary)},
 	{name: "two-kill-host", description: "the primary's host dies",
@@ -165,8 +165,8 @@ type injector struct {
 	*scenario
 	ctx context.Context
 	rng *rand.Rand
-	// openExceptions lists periods, still without an end time, in which a node's reads are exempt from checks.
-	// They end when the cluster has recovered.
+	// openExceptions lists the periods, not yet ended, in which a fault may disturb reads on a node. The
+	// history check ignores reads in these periods. They end when the cluster has recovered.
 	openExceptions []history.Exception
 }
 
@@ -180,8 +180,8 @@ func (a *injector) pause(least, most time.Duration) error {
 	}
 }
 
-// recordFault adds a fault to the history and returns its time. n is the affected node, or nil if there is no
-// specific one. takeover is true if n is the primary and another node must take over.
+// recordFault adds a fault to the run's history file and returns the fault's time. n is the affected node, or
+// nil if there is no specific one. takeover is true if n is the primary and the fault should cause a failover.
 func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) int64 {
 	f := history.Fault{What: what, At: app.Clock()}
 	if n != nil {
@@ -194,22 +194,22 @@ func (a *injector) recordFault(what string, n *testcluster.Node, takeover bool) 
 	return f.At
 }
 
-// recordException records that some checks do not apply to node n, from the given time until now. If writes
-// is true, n may accept writes although it is not primary. If reads is true, its replica may be missing,
-// stall or revert to an older state.
+// recordException records in the run's history file that some checks do not apply to node n, from the given
+// time until now. If the writes argument is true, n may accept writes although it is not primary. If the reads
+// argument is true, n's replica may be missing, stall or revert to an older state.
 func (a *injector) recordException(n *testcluster.Node, from int64, writes, reads bool, why string) {
 	a.file.Exception(history.Exception{Node: n.Name, From: from, Until: app.Clock(), Writes: writes, Reads: reads,
 		Why: why})
 }
 
-// exceptReads allows n's replica to be missing, stall or revert to an older state, from the given time
-// until the cluster has recovered.
+// exceptReads exempts node n from the read checks at the end of the run. From the given time until the cluster
+// has recovered, n's replica may be missing, stall or revert to an older state.
 func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the periods in which reads are exempt from checks (see exceptReads), and adds them to
-// the history.
+// closeExceptions ends the periods in which a fault was allowed to disturb reads on a node. It writes the
+// periods to the run's history file, so that the final checks ignore those reads.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()
@@ -246,8 +246,8 @@ func (a *injector) otherHosts(n *testcluster.Node) (all []int) {
 	return all
 }
 
-// awaitTakeover waits until an application commits on a node other than old, or on any node if old is nil.
-// It then pauses briefly.
+// awaitTakeover waits until an application commits after the given time. The commit must be on a node other
+// than old, or on any node if old is nil. It then pauses for up to 700 ms.
 func (a *injector) awaitTakeover(old *testcluster.Node, since int64) error {
 	if _, _, err := testcluster.Heir(a.ctx, a.firstWriters(), old, since); err != nil {
 		return err
@@ -255,7 +255,8 @@ func (a *injector) awaitTakeover(old *testcluster.Node, since int64) error {
 	return a.pause(0, 700*time.Millisecond)
 }
 
-// resume continues a suspended node, or restarts it if its guard has killed it in the meantime.
+// resume sends SIGCONT to a suspended node. It restarts the node if that fails, as when the guard (lsnode's
+// watchdog process) has killed it in the meantime.
 func (a *injector) resume(n *testcluster.Node) error {
 	if err := n.Cont(); err == nil {
 		return nil

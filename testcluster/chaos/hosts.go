@@ -40,7 +40,8 @@ func (a *injector) terminateSeveral() error {
 			if errors.Is(err, testcluster.ErrKilled) {
 				return err
 			}
-			return nil // A nonzero exit status is expected if no other node could take over as primary.
+			// Ignore a nonzero exit status. It is expected if no other node could take over as primary.
+			return nil
 		})
 	}
 	err := errors.Join(ends.Wait(), a.pause(0, 2*time.Second))
@@ -71,8 +72,8 @@ func (a *injector) readdress() error {
 }
 
 // clone copies a follower's files to a spare host and runs a second node from them, alongside the original.
-// Half of the time it also kills the primary. It returns an error if the second node becomes primary. That
-// node's data is not checked afterwards.
+// Half of the time it also kills the primary. It returns an error if the cloned node becomes primary. The
+// cloned node's data is not checked afterwards.
 func (a *injector) clone() (err error) {
 	n, err := a.follower()
 	if err != nil {
@@ -145,7 +146,8 @@ func (a *injector) replaceHost() error {
 	}
 	a.recordFault("its host is lost, it is removed, and a new host joins", n, false)
 	a.killHost(n)
-	for removed := false; !removed; { // retry, because the primary may change
+	// Retry the removal until it succeeds, because the primary may change.
+	for removed := false; !removed; {
 		primary, err := a.WaitPrimary(a.ctx)
 		if err != nil {
 			return err

@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// mirrors holds two consumers of the change stream of the first database. Each connects to a different
-// node, and switches to another node if that one fails.
+// mirrors holds two consumers of the first database's stream of row changes. They start on different nodes, and
+// each switches to the next node if its connection fails.
 type mirrors struct {
 	byDatabase map[string][2]*mirror.Mirror
 	stop       context.CancelFunc
@@ -43,15 +43,15 @@ func (m *mirrors) recordError(err error) {
 	m.problems = append(m.problems, err.Error())
 }
 
-// end stops the mirrors and waits for them.
+// end stops the consumers of row changes and waits for their goroutines to exit.
 func (m *mirrors) end() {
 	m.stop()
 	m.wg.Wait()
 }
 
-// collectMirrors lets the change stream consumers catch up, and compares their rows with the primary's
-// database and their events with each other. It records any difference in the history. The writers must
-// have stopped.
+// collectMirrors lets the two consumers of row changes catch up. It compares their rows with the primary's
+// database, and their events with each other. It records any difference in the run's history file. The writers
+// must have stopped.
 func (s *scenario) collectMirrors(ctx context.Context) error {
 	s.mirrors.end()
 	for name, pair := range s.mirrors.byDatabase {

@@ -31,8 +31,8 @@ func (a *injector) cutPrimary() error {
 
 func (a *injector) unplug() error { return a.isolatePrimary("its link is down", a.Network.Unplug) }
 
-// oneWay drops either all of the primary's incoming packets from other nodes or all of its outgoing packets
-// to them.
+// oneWay cuts the primary off from the other nodes in one direction, chosen at random. It drops either the
+// primary's incoming packets or its outgoing packets.
 func (a *injector) oneWay() error {
 	if a.rng.IntN(2) == 0 {
 		return a.isolatePrimary("it can only send", func(host int) error {
@@ -111,7 +111,7 @@ func (a *injector) lossy() error {
 	return a.Network.Heal()
 }
 
-// slow delays every packet for a few seconds.
+// slow delays every packet between hosts for a few seconds, by about 5 to 80 ms each.
 func (a *injector) slow() error {
 	delay := time.Duration(5+a.rng.IntN(75)) * time.Millisecond
 	a.recordFault(fmt.Sprintf("all packets take %v", delay), nil, false)

@@ -12,14 +12,16 @@ import (
 
 // Options configures how plans are run.
 type Options struct {
-	Binary      string        // path of the lsnode binary
-	Apps        app.Launcher  // starts the test applications
-	NATS        []string      // command that serves NATS; the address is appended
-	S3          string        // path of the S3 server binary; required if [NeedsS3] returns true
-	Dir         string        // existing directory for run files and histories
-	Span        time.Duration // how long a run keeps injecting faults; default 6 s
-	RateDivisor int           // Divides the read and write rates; default 1. Above 1, readers may also stall longer.
-	Keep        bool          // keep all files of passing runs, not only the history; failed runs always keep theirs
+	Binary string        // path of the lsnode binary
+	Apps   app.Launcher  // starts the test applications
+	NATS   []string      // command that serves NATS; the address is appended
+	S3     string        // path of the S3 server binary; required if [NeedsS3] returns true
+	Dir    string        // existing directory for run files and histories
+	Span   time.Duration // how long a run keeps injecting faults; default 6 s
+	// RateDivisor divides the rates at which the test applications read and write. The default is 1. A larger
+	// value is meant for a busy machine, so it also raises the limit on how long a read may stall.
+	RateDivisor int
+	Keep        bool // keep all files of passing runs, not only the history; failed runs always keep theirs
 }
 
 // Plan specifies one run.

@@ -36,8 +36,8 @@ func (a *injector) killPrimaryHost() error {
 	if a.rng.IntN(2) == 0 {
 		return a.startHost(a.ctx, old)
 	}
-	// Start the application without waiting for lsnode. It may then commit before lsnode makes the database
-	// read-only, and such commits must end up in quarantine.
+	// Start the application without waiting for lsnode. The application may then commit before lsnode makes the
+	// database read-only. lsnode must save such commits in its quarantine directory.
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}
@@ -46,9 +46,9 @@ func (a *injector) killPrimaryHost() error {
 	return err
 }
 
-// killUnguarded kills both lsnode and its guard on the primary, so that nothing can make the database
-// read-only. The application keeps committing until lsnode restarts. Those commits may be lost from the
-// cluster, but must end up in quarantine.
+// killUnguarded kills both lsnode and its guard (the watchdog process) on the primary, so that nothing can make
+// the database read-only. The application keeps committing until lsnode restarts. Those commits may be lost
+// from the cluster, but lsnode must save them in its quarantine directory.
 func (a *injector) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {
@@ -67,8 +67,8 @@ func (a *injector) killUnguarded() error {
 	return err
 }
 
-// killGuard kills the guard of every node, waits until the primary has started a new guard, and then kills
-// the primary.
+// killGuard kills the guard (lsnode's watchdog process) of every node. It waits until the primary has started a
+// new guard, and then kills the primary.
 func (a *injector) killGuard() error {
 	var killed []int
 	for _, n := range a.Nodes {
@@ -117,7 +117,8 @@ func (a *injector) killMajority() error {
 	return a.start(killed...)
 }
 
-// killAll kills either lsnode on every host or all hosts entirely.
+// killAll kills lsnode on every host and restarts it after a pause. Half of the time it also kills and restarts
+// the watchdog processes and the writing applications, to simulate a power failure.
 func (a *injector) killAll() error {
 	hosts := a.rng.IntN(2) == 0
 	for _, i := range a.rng.Perm(len(a.Nodes)) {
@@ -188,9 +189,9 @@ func (a *injector) stopApplication() error {
 	return a.resume(old)
 }
 
-// stopHost suspends all processes on the primary's host except the readers, as if the machine were
-// suspended. After a failover it resumes them in random order. The application may then commit before
-// lsnode or the guard runs, and such commits must end up in quarantine.
+// stopHost suspends all processes on the primary's host except the readers, as if the machine were suspended.
+// After a failover it resumes them in random order. The application may then commit before lsnode or its
+// watchdog process can make the database read-only. lsnode must save such commits in its quarantine directory.
 func (a *injector) stopHost() error {
 	old, err := a.primary()
 	if err != nil {

@@ -36,8 +36,9 @@ type Result struct {
 	Figures  history.Figures `json:"figures"`
 }
 
-// Run executes a plan and checks its history. Violations are reported in the result; an error means that
-// the run could not be set up, checked or cleaned up. Run requires root.
+// Run executes a plan and checks its history file. The result lists the violations, and also failures to start
+// the cluster or to inject a fault. An error means that the run could not be set up, checked or cleaned up. Run
+// requires root.
 func Run(ctx context.Context, o Options, p Plan) (result Result, err error) {
 	if o.Span == 0 {
 		o.Span = 6 * time.Second
@@ -133,7 +134,9 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
 		return nil, f, err
 	}
-	s.Databases = work.databases // Leave out the idle databases, which are not checked.
+	// List only the workload's databases. The extra idle databases that a fault may add get no load and are not
+	// checked.
+	s.Databases = work.databases
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)
 		if work.sendsSQL() {
@@ -176,8 +179,8 @@ func (s *scenario) grow(bytes int64) error {
 	return nil
 }
 
-// run starts the cluster and the load, injects the fault repeatedly, and then collects the data for the
-// checker.
+// run starts the cluster and the load, and injects the fault repeatedly. It then adds the final state of the
+// databases to the run's history file.
 func (s *scenario) run(ctx context.Context, f fault) error {
 	up, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/chaos/history"
 )
 
-// scenario is a cluster under load. Its methods may be called concurrently, provided that only one
-// goroutine operates on each node.
+// scenario is a cluster under load, together with the test applications of one run. Its methods may be called
+// concurrently, provided that only one goroutine operates on each node.
 type scenario struct {
 	*testcluster.Cluster
 	opts     Options
@@ -40,10 +40,10 @@ type scenario struct {
 
 // host holds the applications that run alongside one node.
 type host struct {
-	writers    []*app.Child          // in the order of the databases
+	writers    []*app.Child          // the workload's writers, grouped by database
 	unrecorded []*app.Child          // applications that keep no commit log, such as the checkpointer
 	probers    map[string]*app.Child // applications that record when the node accepts writes, by database
-	readers    map[string]*app.Child // by database
+	readers    map[string]*app.Child // applications that read the node's databases, by database name
 	strays     int                   // number of writers that the stray-write fault has started on this host
 }
 
@@ -59,7 +59,7 @@ type setup struct {
 	idle        []string              // databases that no application uses
 }
 
-// worker returns the unique ID of a writer application. The arguments are the writer's node, the index of its
+// worker returns the numeric ID of a writer application. The ID encodes the writer's node, the index of its
 // database, and its index k among that database's writers.
 func (s *scenario) worker(n *testcluster.Node, database, k int) int64 {
 	return int64(s.index(n)+1)*1000 + int64(database)*100 + int64(k) + 1
@@ -139,8 +139,8 @@ func (s *scenario) startLoad(ctx context.Context) error {
 	return s.awaitWrites(ctx)
 }
 
-// rate divides a rate in operations per second by Options.RateDivisor, and formats the result, at least 1,
-// as a flag value.
+// rate divides a rate in operations per second by Options.RateDivisor, and formats the result as a flag value.
+// The result is at least 1.
 func (s *scenario) rate(most int) string { return fmt.Sprint(max(1, most/max(1, s.opts.RateDivisor))) }
 
 // startWriters starts or restarts a node's writers.
@@ -242,9 +242,9 @@ func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 	return all
 }
 
-// awaitWrites waits until a writer on any node makes a new commit. After every five seconds without one, it
-// restarts nodes that have exited and waits for the cluster to settle. Nodes can exit on a busy machine,
-// because the guard process kills an lsnode that it considers stalled.
+// awaitWrites waits until an application makes a new commit on any node. After every five seconds without a
+// commit, it restarts nodes that have exited and waits until the followers stream from a primary. Nodes can
+// exit on a busy machine, because lsnode's watchdog process kills an lsnode that appears stalled.
 func (s *scenario) awaitWrites(ctx context.Context) error {
 	since := app.Clock()
 	for {
@@ -260,8 +260,8 @@ func (s *scenario) awaitWrites(ctx context.Context) error {
 	}
 }
 
-// killHost kills everything on a node's host, as a power failure would, except the readers, which keep
-// reading its files.
+// killHost kills lsnode, its child processes and the applications on a node's host, as a power failure would.
+// Only the test's readers survive and keep reading the host's databases.
 func (s *scenario) killHost(n *testcluster.Node) {
 	n.Crash()
 	h := s.hosts[n]
@@ -270,8 +270,8 @@ func (s *scenario) killHost(n *testcluster.Node) {
 	}
 }
 
-// startHost restarts lsnode, and starts the writers and probers once it serves all databases, like a
-// supervisor with ordered startup.
+// startHost restarts lsnode on a host and waits until it serves the workload's databases. Only then does it
+// start the applications that write, like a supervisor with ordered startup.
 func (s *scenario) startHost(ctx context.Context, n *testcluster.Node) error {
 	if err := s.StartNode(n); err != nil {
 		return err
@@ -282,7 +282,8 @@ func (s *scenario) startHost(ctx context.Context, n *testcluster.Node) error {
 	return errors.Join(s.startWriters(n), s.startProbers(n))
 }
 
-// awaitServing waits until every database on a node is in state primary or streaming.
+// awaitServing waits until a node reports each of the workload's databases in state "primary" or "streaming".
+// It returns an error if the node exits first.
 func (s *scenario) awaitServing(ctx context.Context, n *testcluster.Node) error {
 	_, err := n.WaitFor(ctx, "its databases in hand", func(st testcluster.Status) bool {
 		for _, name := range s.Databases {
@@ -308,8 +309,8 @@ func (s *scenario) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// awaitFenced waits until a node rejects writes to every database, that is, until the prober of each
-// database reports another rejected test write. It then returns the current [app.Clock] time.
+// awaitFenced waits until a node rejects writes to each of the workload's databases. The evidence is a newly
+// rejected test write from the process that probes that database. It then returns the current [app.Clock] time.
 func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -321,7 +322,8 @@ func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64,
 	return app.Clock(), nil
 }
 
-// settle waits until the cluster has settled. It restarts nodes that have exited, as a supervisor would.
+// settle waits until one node is primary and the others stream from it. Meanwhile it restarts nodes that have
+// exited, as a supervisor would, and records each restart in the run's history file.
 func (s *scenario) settle(ctx context.Context) error {
 	for {
 		for _, n := range s.Nodes {
@@ -361,9 +363,9 @@ func (s *scenario) stopWriters() {
 	}
 }
 
-// stopObservers stops the probers and readers. It returns the readers' errors, keyed by node and then by
-// database. The baseline readers run without lsnode and belong to no node, so their errors are keyed by nil
-// and then by kind of client.
+// stopObservers stops the applications that read the databases or probe whether they are writable. It returns
+// the readers' errors, keyed by node and then by database. Readers of the baseline database, which lsnode does
+// not manage, belong to no node. Their errors are keyed by nil and then by kind of SQLite client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

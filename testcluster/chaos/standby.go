@@ -25,8 +25,8 @@ type standby struct {
 // startStandby starts a replica that follows the archive, and waits until its file exists. It does nothing
 // unless the cluster archives to an S3 server in the nodes' virtual network.
 //
-// Until the file exists, it restarts "lsnode restore" every three seconds. That command exits if it cannot
-// reach the archive before the first snapshot.
+// Until the file exists, it restarts "lsnode restore" every three seconds, because that command exits if it
+// cannot reach the archive before it has restored the first snapshot.
 func (s *scenario) startStandby(ctx context.Context) (err error) {
 	if s.store == nil || s.store.onLoopback {
 		return nil
@@ -70,8 +70,9 @@ func await(ctx context.Context, holds func() bool) bool {
 	return true
 }
 
-// finishStandby waits until the replica that follows the archive, if any, has the same rows as the first
-// node. It then stops that replica and its reader. The writers must have stopped.
+// finishStandby waits until the replica that follows the archive, if any, has the same rows as the first node.
+// If ctx is done first, it records a problem in the run's history file. It then stops that replica and its
+// reader. The writers must have stopped.
 func (s *scenario) finishStandby(ctx context.Context) error {
 	if s.standby == nil {
 		return nil
@@ -94,7 +95,8 @@ func (s *scenario) finishStandby(ctx context.Context) error {
 	return nil
 }
 
-// killStandby kills the standby and its reader, if they exist.
+// killStandby kills the process that keeps a replica up to date from the archive, and that replica's reader, if
+// they exist.
 func (s *scenario) killStandby() {
 	if s.standby == nil {
 		return

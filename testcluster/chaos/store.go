@@ -25,7 +25,7 @@ type store struct {
 	service    int               // index in scenario.services
 	address    string            // listen address
 	onLoopback bool              // The server listens on the test machine's loopback, not in the nodes' virtual network.
-	proxies    []*s3server.Proxy // fault-injecting proxies, one per node in node order; only if onLoopback
+	proxies    []*s3server.Proxy // fault-injecting proxies, one per node in node order; empty unless onLoopback is set
 }
 
 // url returns the archive URL of a database, or of the whole archive if database is empty.
@@ -136,11 +136,11 @@ func (s *scenario) awaitArchived(ctx context.Context, database string) error {
 	}
 }
 
-// compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is
-// an archive, it also restores the database from it.
+// compareAndRestore waits until all replicas of a database are equal and returns their digests. If there is an
+// archive, it also restores the database from the archive.
 //
 // It starts over if the replicas' checksum changed during the restore. That can happen without application
-// writes, because an unplanned failover increments a counter in the first page.
+// writes, because a new primary changes SQLite's schema cookie in the first page after a failover.
 func (s *scenario) compareAndRestore(ctx context.Context, database string) (map[*testcluster.Node]app.Digest, error) {
 	for {
 		found, err := s.CompareDatabase(ctx, database)
@@ -171,7 +171,8 @@ func (s *scenario) restore(ctx context.Context, database string) error {
 	return err
 }
 
-// collectRestored records the content of a restored database.
+// collectRestored adds the content of the database that was restored from the archive to the run's history
+// file. It does nothing if there is no archive.
 func (s *scenario) collectRestored(ctx context.Context, database string) error {
 	if s.store == nil {
 		return nil

@@ -18,10 +18,12 @@ type Row struct {
 	Commits int    `json:"commits"`
 	Synced  int    `json:"synced"`
 	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
-	// Excepted counts the lost commits that were made while an injected fault left lsnode unable to block
-	// writes on a node that was not primary.
+	// Excepted counts the lost commits that are expected because of an injected fault. Such a commit was made
+	// on a node that was not primary, while the fault prevented lsnode from blocking writes there.
 	Excepted int `json:"excepted"`
-	// AtLeast is the number of quarantine entries and replaced files without an exact count of their commits.
+	// AtLeast counts the files of discarded commits for which lsnode reports only "at least N commits", or no
+	// number at all. These files are quarantine entries and database files that lsnode renamed to make room for
+	// a replica.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`
@@ -81,7 +83,7 @@ func (r *Row) add(x Result) {
 	r.Failovers = append(r.Failovers, f.Failovers...)
 }
 
-// quantile returns the q-quantile of all by the nearest-rank method, or 0 if all is empty.
+// quantile returns the q-quantile of the durations by the nearest-rank method, or 0 if there are none.
 func quantile(all []time.Duration, q float64) time.Duration {
 	if len(all) == 0 {
 		return 0

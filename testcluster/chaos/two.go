@@ -14,11 +14,13 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoPrefix is the name prefix of faults for a cluster of two hosts and a voting archive.
+// twoPrefix starts the name of each fault that needs a cluster of two hosts, in which the archive casts the
+// third vote.
 const twoPrefix = "two-"
 
-// withTwo sets up two hosts and a voting archive. Each host reaches the S3 server through its own proxy.
-// The server listens on the test host's loopback, where the proxies can reach it.
+// withTwo sets up a cluster of two hosts, in which the archive casts the third vote. Each host reaches the
+// archive's S3 server through its own proxy. The server listens on the test machine's loopback interface, where
+// the proxies can reach it.
 func (u *setup) withTwo(o Options) {
 	free, err := ports.Free(1)
 	if err != nil {
@@ -35,13 +37,15 @@ func (u *setup) withTwo(o Options) {
 	u.Env = append(u.Env, s3server.Env()...)
 }
 
-// withTwoDisks is withTwo with a small disk for each host.
+// withTwoDisks sets up a cluster of two hosts, in which the archive casts the third vote. Each host gets a
+// small disk that a fault can fill.
 func (u *setup) withTwoDisks(o Options) {
 	u.withTwo(o)
 	u.withDisks(o)
 }
 
-// startProxies starts one S3 proxy per node and configures the node to archive through it.
+// startProxies starts one S3 proxy per node and configures the node to archive through it. It does nothing
+// unless the S3 server listens on loopback, as in a two-host cluster.
 func (s *scenario) startProxies() error {
 	if s.store == nil || !s.store.onLoopback {
 		return nil
@@ -71,9 +75,10 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two wraps a fault for a cluster of two hosts. The wrapper injects the fault only once both hosts are up and
-// the archive is the third voter. Half of the time it also waits until the hosts form a quorum without the
-// archive (vote state "ready"), which takes a few seconds after a host returns.
+// two wraps a fault for a cluster of two hosts, in which the archive (an object store) casts the third vote.
+// Before it injects the fault, the wrapper waits until both hosts are up and the archive is a voter. Half of
+// the time it also waits until the hosts no longer need the archive's vote for a quorum. That takes a few
+// seconds after a host returns.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0
@@ -100,7 +105,7 @@ func two(inject func(*injector) error) func(*injector) error {
 	}
 }
 
-// cutTwo isolates the primary from both the other host and the store.
+// cutTwo isolates the primary of a two-host cluster from both the other host and the archive's S3 server.
 func (a *injector) cutTwo() error {
 	defer a.setStoreFaults(s3server.Faults{})
 	return a.isolatePrimary("all its packets are dropped, and those to the store", func(host int) error {
@@ -109,8 +114,9 @@ func (a *injector) cutTwo() error {
 	})
 }
 
-// partitionHosts separates the two hosts; writes must continue with the archive's vote. Half of the time
-// the primary then loses the store too, and the other host must take over.
+// partitionHosts cuts the network between the two hosts. Writes must continue, because the archive casts the
+// third vote. Half of the time the primary then loses its connection to the archive as well, and the other host
+// must take over.
 func (a *injector) partitionHosts() error {
 	old, err := a.primary()
 	if err != nil {
@@ -154,7 +160,8 @@ func (a *injector) storeCut() error {
 	return a.storeFails("can't be reached", s3server.Faults{Hang: true})
 }
 
-// storeFull makes the store reject all writes.
+// storeFull makes the S3 server reject all writes for a while, and checks that database commits continue. It
+// may then also kill a node.
 func (a *injector) storeFull() error {
 	return a.storeFails("is full", s3server.Faults{Answers: []s3server.Answer{s3server.Full}, Rate: 1, OnlyWrites: true})
 }
@@ -187,14 +194,15 @@ func (a *injector) storeFails(how string, f s3server.Faults) error {
 	return a.start(dead)
 }
 
-// storeSlow delays every response of the store while a node is killed or suspended.
+// storeSlow delays every request to the S3 server while it kills or suspends a node.
 func (a *injector) storeSlow() error {
 	delay := time.Duration(20+a.rng.IntN(780)) * time.Millisecond
 	a.recordFault(fmt.Sprintf("the store takes %v to answer", delay), nil, false)
 	return a.failNodeDuring(s3server.Faults{Delay: delay})
 }
 
-// storeFailing makes the store reject many requests and lose the responses to some that it has executed.
+// storeFailing kills or suspends a node while the S3 server is unreliable. The server rejects many requests,
+// and loses the responses to some that it has executed.
 func (a *injector) storeFailing() error {
 	a.recordFault("the store refuses and loses requests", nil, false)
 	return a.failNodeDuring(s3server.Faults{
@@ -210,8 +218,9 @@ func (a *injector) failNodeDuring(f s3server.Faults) error {
 		(*injector).killPrimaryHost}[a.rng.IntN(4)](a)
 }
 
-// oneAfterTheOther kills one node, waits until the other accepts writes, and kills that one too. Whichever
-// is restarted first must resume writing with the archive's vote.
+// oneAfterTheOther kills one node of a two-host cluster, waits until the second node accepts writes, and kills
+// the second node too. It then restarts one of them at random. That node must resume writing alone, with the
+// archive casting the second vote of the quorum.
 func (a *injector) oneAfterTheOther() error {
 	first := a.Nodes[a.rng.IntN(2)]
 	at := a.recordFault("SIGKILL of lsnode, of one host", first, false)

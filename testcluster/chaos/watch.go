@@ -13,8 +13,8 @@ import (
 // watchInterval is how often each node's status is polled.
 const watchInterval = 40 * time.Millisecond
 
-// watch polls the status of all nodes and records epoch changes, newly quarantined commits and promotions
-// in the history.
+// watch polls the status of all nodes during a run. It writes a record to the run's history file when a node
+// enters a new epoch, becomes primary, or saves discarded commits in its quarantine directory.
 type watch struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
@@ -53,7 +53,7 @@ type nodeObserver struct {
 	file        *history.File
 	at          int64             // when the last successful status request was sent
 	epochs      map[string]uint64 // last reported epoch, by database
-	quarantined map[string]int64  // number of quarantined commits, by database
+	quarantined map[string]int64  // last reported number of commits in the node's quarantine directory, by database
 	promoted    uint64
 }
 

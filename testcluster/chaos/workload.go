@@ -8,7 +8,9 @@ type workload struct {
 	description string // human-readable description
 	databases   []string
 	writers     []writer // started for each database
-	unrecorded  []writer // also started for each database, but they keep no commit log for the checker
+	// unrecorded lists further applications that are started for each database. Unlike writers, they do not log
+	// their commits for the checks at the end of the run.
+	unrecorded []writer
 }
 
 // writer configures one writing application.
@@ -16,7 +18,7 @@ type writer struct {
 	app      string
 	rate     int // operations per second
 	args     []string
-	sync     bool // request a sync after every commit
+	sync     bool // after every commit, wait until a quorum has it on disk
 	sendsSQL bool // sends SQL to the cluster, so it can write from any node
 }
 

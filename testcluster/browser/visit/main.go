@@ -117,8 +117,8 @@ func visitOnce(ctx context.Context, url, text string) (err error) {
 	if err := chromedp.Do(ctx, chromedp.Navigate(url)); err != nil {
 		return fmt.Errorf("open the page: %w", err)
 	}
-	// Append a marker text to the page before submitting its form. A loaded page without the marker is then the
-	// server's response.
+	// Append a marker text to the page before submitting its form. The server's response lacks the marker,
+	// which distinguishes it from the old page.
 	const sentMark = "form-was-sent"
 	const submit = `document.forms.length ? (document.forms[0].elements[0].value = %q, document.body.append(%q),
 		document.forms[0].submit(), "") : "no form: " + document.body.innerText`

@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// MaxReadGap limits the time between two consecutive results of a reader. The checker adds an allowance
-	// for a slow machine: the longest gap that readers of a database without lsnode saw at about the same
-	// time.
+	// MaxReadGap limits the time between two consecutive results of a reader of a replica. To allow for a slow
+	// machine, the checker adds the longest such time measured on a database that lsnode does not manage, at
+	// about the same moment.
 	MaxReadGap = time.Second
-	// maxCrowdedGap replaces MaxReadGap on a busy machine, where the scheduler may delay one reader but not
-	// another.
+	// maxCrowdedGap limits the time between two results of a reader if the run is marked as running on a busy
+	// machine. It replaces MaxReadGap there, because the scheduler may delay one reader but not another.
 	maxCrowdedGap = 20 * time.Second
-	// baselineWindow helps to tell a slow machine from a slow lsnode. The checker excuses a stalled read of a
-	// replica if a reader that runs without lsnode also stalled, at most this long before or after.
+	// baselineWindow helps to distinguish a slow machine from a slow lsnode. When a read of a replica stalls,
+	// the checker looks this far before and after it for stalls on a database that lsnode does not manage. It
+	// adds the longest of those stalls to the allowed delay.
 	baselineWindow = 5 * time.Second
-	// slack is the tolerated difference between the times at which a status poll and a reader observe the same
-	// change.
+	// slack is the timing tolerance when the checker matches a change that a reader saw with the same change in
+	// a node's polled status.
 	slack = time.Second
 	// maxDiscardDelay is the longest expected time from when a node saves commits in quarantine until it
 	// removes them from its replica.
@@ -30,19 +31,21 @@ const (
 
 // Check returns a description of each violation in a run, or nothing if there is none. It checks that:
 //
-//   - every commit with an acknowledged sync is in every replica;
-//   - every other commit is in the replicas or in quarantine, unless it was made while the database file
-//     was removed or replaced;
+//   - every commit with an acknowledged sync (confirmation that a quorum has it on disk) is in every replica;
+//   - every other successful commit is in the replicas or in quarantine (where a node saves commits that it
+//     discards), unless it was made while the database file was removed or replaced;
 //   - quarantine entries count their commits exactly, or give a lower bound if they say so;
 //   - no replica contains commits from a replacement file;
-//   - no replica contains a row that was never committed, has the wrong content, or was begun on one node
-//     while another accepted writes;
-//   - all replicas of a database are identical, and so is the database restored from the archive, if there
-//     is one;
+//   - no replica contains a row that was never committed, has the wrong content, or was begun locally on one
+//     node while another accepted writes;
+//   - all replicas of a database are identical, and so is the database restored from the archive, if there is
+//     one;
 //   - no two nodes accepted writes to a database at the same time;
-//   - readers never failed, never waited much longer than the baseline readers, and never saw data go back
-//     except at an epoch change or after commits were quarantined;
+//   - readers never failed, never waited much longer than readers of a database without lsnode, and never saw
+//     data revert except at an epoch change or after commits were quarantined;
 //   - the cluster recovered automatically.
+//
+// An [Exception] in the history exempts a node from some of these checks for a period.
 func Check(h *History) []string {
 	c := &checker{History: h}
 	c.problems = slices.Clone(h.Problems)
@@ -156,9 +159,13 @@ func (c *checker) checkContent(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkLosses reports successful commits that are missing from the replica f. A missing commit whose sync was
-// acknowledged is always reported. Any other is tolerated if a quarantined or renamed file contains it, or if
-// it was made while the database file was removed or replaced.
+// checkLosses reports successful commits that are missing from the replica f. It tolerates a missing commit in
+// two cases:
+//
+//   - A node saved the commit in quarantine or in a renamed database file.
+//   - The commit was made while a fault had removed or replaced the database file.
+//
+// Neither case excuses a commit that lsnode had confirmed to be on disk on a quorum.
 func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantined map[oracle.Key]bool) {
 	held := f.keys()
 	var synced, silent []oracle.Key
@@ -183,7 +190,9 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 	}
 }
 
-// displaced reports whether a commit was made while the database file was missing or replaced.
+// displaced reports whether a commit was made while a fault had removed or replaced the database file on the
+// commit's node. An earlier commit to the replacement file also counts if SQLite may have combined that file
+// with the wrong WAL.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -210,9 +219,12 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkQuarantineCounts checks the commit count that each quarantine entry reports. An exact count must equal
-// the number of the entry's rows that the cluster lacks. An inexact count must not exceed that number, except
-// that 1 is always accepted.
+// checkQuarantineCounts checks the number of commits that lsnode reports for each quarantine entry, a saved
+// database file with discarded commits. Each test commit adds one row, so the true number is the number of rows
+// that the file has and the cluster lacks.
+//
+// A count that lsnode marks as exact must equal the true number. Any other count is a lower bound and must not
+// exceed it. An inexact count of 1 always passes, because lsnode assumes one commit when it cannot count.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -232,9 +244,10 @@ func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	}
 }
 
-// checkDeposedWrites reports rows in the replica f that an old primary committed too late: the commit began
-// on one node while another node was already accepting writes. Commits sent as SQL are exempt, because they
-// can run on any node.
+// checkDeposedWrites reports rows in the replica f that an old primary committed too late: the commit began on
+// one node while another node was already accepting writes. It checks only commits to a node's local file.
+// Writers that send their statements to the cluster are exempt, because whichever node is primary executes
+// them.
 func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
@@ -252,8 +265,9 @@ func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkReads reports a reader that failed, read nothing, waited too long, found its file missing, or saw
-// the data revert without an epoch change or a quarantine.
+// checkReads reports a reader that failed, read nothing, waited too long, or found its file missing. It also
+// reports a reader that saw the data revert to an older state, unless the node changed epoch or discarded
+// commits at about that time.
 func (c *checker) checkReads(r Reads) {
 	who := fmt.Sprintf("%s: the %s reader on %s", r.Database, r.Client, r.Node)
 	if r.Error != "" {
@@ -284,25 +298,24 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists the times at which a replica changed epoch or quarantined commits. Either event can make a
-// reader see the data revert to an older state. Each entry explains one such revert, and is removed once
-// used.
+// epochs lists the events that allow a replica to revert to an older state: the replica entered a new epoch, or
+// its node saved commits in quarantine in order to discard them. When a reader has seen a revert, the checker
+// removes the matching event, so that it cannot excuse a second revert.
 type epochs []Epoch
 
-// consumeChange reports whether e has an entry that explains why a reader saw the data revert in the given
-// period: an epoch change or quarantined commits. If so, it removes that entry, so that it cannot explain a
-// second revert.
+// consumeChange reports whether a reader was allowed to see a replica revert to an older state in the given
+// period. A revert is allowed if e records that the node changed epoch or discarded commits at about that time.
+// consumeChange removes the matching record, so that it cannot excuse a second revert.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume removes one entry that explains why a reader saw the data revert in the given period. It reports
-// whether there was one.
+// consume searches e for an event that explains why a replica reverted to an older state in the given period.
+// It removes the event and reports whether it found one. The kept argument selects the kind of event:
 //
-// If kept is true, the entry must record quarantined commits. It may precede the period by up to
-// maxDiscardDelay, because the replica discards those commits only once there is a primary to repair from.
-//
-// If kept is false, the entry must record an epoch change. A matching quarantine entry is then removed too.
+//   - If true, the node saved commits in quarantine in order to discard them. This may precede the period by up
+//     to maxDiscardDelay, because the node discards them only once there is a primary to repair from.
+//   - If false, the replica entered a new epoch. consume then also removes a matching event of the first kind.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -321,8 +334,8 @@ func (e *epochs) consume(from, until int64, kept bool) bool {
 	return true
 }
 
-// baselineGap returns the longest time between two reads of any reader that ran without lsnode. It
-// considers only gaps within baselineWindow of the given period.
+// baselineGap measures how slow the machine was within baselineWindow of the given period. It returns the
+// longest time between two consecutive reads of the baseline database, which lsnode does not manage.
 func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	for _, r := range c.Reads {
 		for i := 1; i < len(r.Looks) && r.Node == ""; i++ {
@@ -335,9 +348,11 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns the records of a replica's epoch changes and quarantined commits. Status polling can
-// miss epochs on a busy machine, so a record that jumps by n epochs is returned n times, but at most
-// maxMissedEpochs times.
+// epochsOf returns the events that allow a replica to revert to an older state: epoch changes, and commits
+// saved in quarantine. Each returned event excuses one revert.
+//
+// Status polling can miss epochs on a busy machine, and each missed epoch may have caused a revert. So a jump
+// by n epochs is returned as n events, up to maxMissedEpochs.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {
@@ -361,8 +376,8 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 // maxMissedEpochs is the maximum number of epoch changes to assume between two status polls.
 const maxMissedEpochs = 10
 
-// describeOrigin returns a phrase for messages that identifies a copy as quarantined or restored. It
-// returns "" for a replica.
+// describeOrigin returns a phrase for error messages that says where a database file comes from: restored from
+// the archive, or set aside (quarantined) by a node. It returns "" for a node's current replica.
 func describeOrigin(f Copy) string {
 	switch {
 	case f.Restored:
