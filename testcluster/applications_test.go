@@ -18,10 +18,11 @@ import (
 )
 
 // stack is a language or framework whose use of SQLite is shown in the documentation. Each stack has a test
-// program in testdata/stacks. Before the program runs, each of its comments of the form "SNIPPET [PAGE]
-// LANGUAGE NUMBER" is replaced by that code block from the documentation. Blocks are counted from 0, and
-// the default page is docs/applications.md. A comment "EXAMPLE FILE" is replaced by that file of
-// docs/examples.
+// program in testdata/stacks. Before the program runs, two kinds of comments in it are replaced with code from
+// the documentation:
+//   - "SNIPPET [PAGE] LANGUAGE NUMBER" becomes a code block of that page, by default docs/applications.md. The
+//     blocks of each language are counted from 0.
+//   - "EXAMPLE FILE" becomes that file of docs/examples.
 type stack struct {
 	name  string
 	file  string
@@ -41,8 +42,9 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension describes the PHP PDO test program, which does not load lsnode.so and instead opens a
-// new connection for each request.
+// withoutExtension describes the test program for PHP's PDO. It does not load the SQLite extension lsnode.so,
+// which makes open connections writable after a failover. The program can still write after a failover, because
+// it opens a new connection for each request.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
@@ -55,7 +57,8 @@ var snippetLine = regexp.MustCompile(`(?m)^\s*(?:#|//) SNIPPET (?:(\w+\.md) )?(\
 // exampleLine matches an "EXAMPLE FILE" comment, which marks where a file of docs/examples is inserted.
 var exampleLine = regexp.MustCompile(`(?m)^(?:#|//) EXAMPLE (\S+)$`)
 
-// insertSnippets returns program with each SNIPPET and EXAMPLE comment replaced by the documentation's code.
+// insertSnippets returns the given source code with each SNIPPET and EXAMPLE comment replaced by the code that
+// it refers to in the documentation.
 func insertSnippets(t *testing.T, program string) string {
 	t.Helper()
 	program = exampleLine.ReplaceAllStringFunc(program, func(line string) string {
@@ -63,7 +66,7 @@ func insertSnippets(t *testing.T, program string) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.TrimPrefix(string(code), "<?php\n") // the test program has its own opening tag
+		return strings.TrimPrefix(string(code), "<?php\n") // The test program already starts with "<?php".
 	})
 	return snippetLine.ReplaceAllStringFunc(program, func(line string) string {
 		m := snippetLine.FindStringSubmatch(line)
@@ -104,8 +107,8 @@ func (p *program) expectLine(want string) {
 	}
 }
 
-// writeAfterPromotion makes n the primary and checks that programs, which were started while n was a
-// follower, can then write.
+// writeAfterPromotion makes n the primary and checks that the given programs can then write. The caller starts
+// the programs while n is a follower.
 func (w *world) writeAfterPromotion(n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
@@ -160,13 +163,15 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause is how often, at most, the SQLite extension checks whether a read-only connection can write
-// again. The limit applies to transactions that begin with a read. Tests sleep longer than this after a
-// failover, so that the next transaction triggers a check.
+// reopenPause mirrors REOPEN_PAUSE in the SQLite extension lsnode.so. After a promotion, the extension reopens
+// read-only connections for writing. For transactions that begin with a read, it leaves at least this much time
+// between attempts. Tests sleep longer than this after a failover, so that the next transaction triggers an
+// attempt.
 const reopenPause = 100 * time.Millisecond
 
-// checkSurvivesFailover checks that programs with open connections to n can write while n is primary, and get
-// a read-only error while it is not. It switches over from old to n and back, and then kills old.
+// checkSurvivesFailover checks that programs that use n's database can write while n is primary, and get a
+// read-only error while it is not. It moves the primary role from the old node to n and back. It then kills the
+// old node, so that n takes over.
 func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*program) {
 	w.t.Helper()
 	for _, p := range programs {
@@ -183,7 +188,7 @@ func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*prog
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 	old.Kill()
-	if got := w.primary(old); got != n { // n has the highest priority
+	if got := w.primary(old); got != n { // The callers give n the highest --priority, so n must take over.
 		w.t.Fatalf("%s has taken over, not %s", got, n)
 	}
 	time.Sleep(2 * reopenPause)
@@ -191,9 +196,9 @@ func (w *world) checkSurvivesFailover(old, n *testcluster.Node, programs []*prog
 	expectReplies(programs, "ok", insert)
 }
 
-// TestStacks runs the documented setup of each language and framework. Open connections must be able to
-// write after a switchover and after a failover. Programs that load the extension must also recognize a
-// commit that succeeded locally but was not confirmed.
+// TestStacks runs the documented SQLite setup of each language and framework. Open connections must be able to
+// write after a switchover and after a failover. Programs that load lsnode's SQLite extension must also
+// recognize a commit that succeeded locally but was not confirmed as durable.
 func TestStacks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -203,15 +208,16 @@ func TestStacks(t *testing.T) {
 	w.makePrimary(old)
 	programs := w.startStacks(n, stacks...)
 	w.checkSurvivesFailover(old, n, append(w.startStacks(n, withoutExtension), programs...))
-	// Make commits wait for the archive. The cluster has none, so they stay unconfirmed.
+	// Make each commit wait until it is archived. This cluster has no archive, so the programs must report
+	// their commits as unconfirmed.
 	expectReplies(programs, "ok", "SELECT lsnode_commit_waits('archive')")
 	expectReplies(programs, "unconfirmed", insert)
 	expectReplies(programs, "unconfirmed", "transaction "+insert)
 }
 
-// TestPoolWithAssertions checks that the extension can make a connection writable again without failing
-// SQLite's internal assertions. It tests a default build, a build without connection mutexes, and a musl
-// build, all with the same lsnode.so.
+// TestPoolWithAssertions checks that the extension lsnode.so can make a read-only connection writable without
+// failing SQLite's internal assertions. It loads the same lsnode.so into three debug builds of SQLite: one with
+// connection mutexes, one without, and one that uses musl.
 func TestPoolWithAssertions(t *testing.T) {
 	if !long() {
 		t.Skip("SQLite is compiled for it: LSNODE_LONG=1")

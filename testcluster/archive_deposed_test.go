@@ -66,9 +66,10 @@ func (l listing) folder(epoch walstream.Epoch) listedFolder {
 	return listedFolder{}
 }
 
-// TestDeposedPrimaryAndArchive partitions the primary from the other nodes but not from the archive. One
-// upload of the old primary arrives after the new primary has started archiving. The test then adds more
-// objects to the old epoch's folder. A restore must ignore the late upload and the added objects.
+// TestDeposedPrimaryAndArchive checks that a restore ignores objects that a deposed primary writes to the
+// archive too late. The test partitions the primary from the other nodes but not from the archive. One of its
+// uploads arrives after the new primary has started archiving. The test then adds bogus objects to the old
+// epoch's folder.
 func TestDeposedPrimaryAndArchive(t *testing.T) {
 	t.Parallel()
 	a, through := newOnHub(t, time.Duration(pick(3, 9))*time.Minute, testcluster.Options{Args: calm})
@@ -76,7 +77,8 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 	for range pick(1, 5) {
 		a.deposeOnce(through)
 	}
-	// "archive check" also examines objects that no restore reads, and marks their problems as Unread.
+	// The test has planted bogus objects in the archive, so "lsnode archive check" may report problems. Each
+	// problem must have the Unread flag, which means that a default restore never reads the affected object.
 	out, _ := a.Nodes[0].Exec(a.ctx, "archive", "check", a.direct(), "--json")
 	var checked []struct {
 		Problems []struct {
@@ -92,8 +94,9 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 	}
 }
 
-// TestArchiveWaitsForMajority kills all followers. The primary keeps its lease for a few seconds and can
-// still reach the archive, but it must not archive the commits of that period, because no quorum has them.
+// TestArchiveWaitsForMajority checks that the primary archives only commits that a quorum has. The test kills
+// all followers. The primary keeps its lease for a few seconds and can still reach the archive, but it must not
+// archive the commits of that period.
 func TestArchiveWaitsForMajority(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -167,17 +170,18 @@ func newOnHub(t *testing.T, limit time.Duration, o testcluster.Options) (*onS3, 
 	return a, through
 }
 
-// deposeOnce runs one round of TestDeposedPrimaryAndArchive.
+// deposeOnce runs one iteration of TestDeposedPrimaryAndArchive: it partitions the primary, checks the archive
+// after the failover, and heals the partition.
 func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	a.t.Helper()
 	banks := a.startBanks(50)
 	old := a.ready(banks)
 	epoch := walstream.Epoch(a.status(old).Epoch)
 
-	a.waitArchived(old) // ensures that the epoch's folder exists
+	a.waitArchived(old) // Make sure that the archive has a folder for this epoch.
 
-	// Hold the primary's next segment upload in the proxy. It then stays in flight during the partition, and
-	// arrives only after the new primary has started archiving.
+	// Make the S3 proxy delay the primary's next upload. The upload stays in flight during the coming network
+	// partition, and arrives only after the new primary has started archiving.
 	arrive := make(chan struct{})
 	through[old].Set(s3server.Faults{Until: arrive})
 	through[old].Reset()
@@ -215,8 +219,9 @@ func (a *onS3) deposeOnce(through map[*testcluster.Node]*s3server.Proxy) {
 	a.t.Logf("%+v", a.verify())
 }
 
-// waitCommitsElsewhere waits for n more commits in total on the nodes other than except. On a busy machine
-// the primary may change again, so they need not all be on one node.
+// waitCommitsElsewhere waits until the applications have made n more commits in total, not counting those on
+// the given node. On a busy machine the primary may change during the wait, so the commits may be spread over
+// several nodes.
 func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, except *testcluster.Node, n int64) {
 	a.t.Helper()
 	count := func() (all int64) {
@@ -231,8 +236,9 @@ func (a *onS3) waitCommitsElsewhere(banks map[*testcluster.Node]*app.Child, exce
 	a.eventually("commits on other nodes", func() bool { return count() >= from+n }, from)
 }
 
-// eventually polls ok until it returns true, and fails the test on timeout. The arguments what and last
-// appear in the failure message: what names the awaited condition, and last is additional state to print.
+// eventually polls the ok function until it returns true, and fails the test on timeout. The other two
+// arguments appear in the failure message: the name of the awaited condition, and any additional state to
+// print.
 func (w *world) eventually(what string, ok func() bool, last any) {
 	w.t.Helper()
 	for !ok() {
@@ -244,7 +250,7 @@ func (w *world) eventually(what string, ok func() bool, last any) {
 	}
 }
 
-// waitListing lists the archive into l repeatedly until ok returns true.
+// waitListing lists the archive repeatedly, storing each result in *l, until the ok function returns true.
 func (a *onS3) waitListing(what string, l *listing, ok func() bool) {
 	a.t.Helper()
 	for *l = a.list(); !ok(); *l = a.list() {
@@ -256,9 +262,9 @@ func (a *onS3) waitListing(what string, l *listing, ok func() bool) {
 	}
 }
 
-// plantObjects writes a bogus segment and snapshot into the archive folder of a finished epoch. They are
-// copies of valid objects, renamed to claim TXIDs beyond the point where the next epoch took over. A
-// restore that failed to ignore such objects would choose them.
+// plantObjects writes a bogus segment (a file of commits) and a bogus snapshot into the archive folder of a
+// finished epoch. They are copies of valid objects, renamed to claim TXIDs beyond the point where the next
+// epoch took over. A restore that failed to ignore such objects would choose them.
 func (a *onS3) plantObjects(epoch walstream.Epoch) {
 	a.t.Helper()
 	l := a.list()

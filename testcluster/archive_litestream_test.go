@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// TestLitestreamRestoresNode checks that unmodified Litestream can restore from an epoch's S3 folder that
-// contains a snapshot. The result must be byte for byte the same as lsnode's restore and the node's own
-// file.
+// TestLitestreamRestoresNode checks that unmodified Litestream can restore from lsnode's S3 archive, given the
+// folder of an epoch that has a snapshot. The result must be byte for byte the same as lsnode's own restore,
+// and as the node's database after a checkpoint.
 func TestLitestreamRestoresNode(t *testing.T) {
 	t.Parallel()
 	if !long() {
@@ -33,7 +33,7 @@ func TestLitestreamRestoresNode(t *testing.T) {
 	litestream := strings.TrimSpace(string(out))
 	a := newOnS3(t, 5*time.Minute, testcluster.Options{Size: 1, Args: []string{"--archive-compaction", "2s,10s"}})
 	n := a.startFirst()
-	for range 2 { // each restart begins a new epoch
+	for range 2 { // Each iteration ends by restarting the node, which begins a new epoch.
 		mixed := a.writer(n, "mixed", "--rate", "50", "--blob", fmt.Sprint(1<<20))
 		a.waitMore(mixed, 100)
 		_, err := n.Run(a.ctx, "snapshot", testcluster.DatabaseName)

@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// TestArchiveOverFailovers repeatedly kills the primary under load. After each failover, a restore from the
-// archive must match the new primary exactly. Commits lost in the failover must be in quarantine and not in
-// the restore.
+// TestArchiveOverFailovers checks that a restore from the archive matches the new primary exactly after each
+// failover. The test repeatedly kills the primary under load. Commits lost in a failover must be absent from
+// the restore, but saved in a node's quarantine directory.
 func TestArchiveOverFailovers(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 12))*time.Minute, testcluster.Options{Args: calm})
@@ -21,7 +21,7 @@ func TestArchiveOverFailovers(t *testing.T) {
 	for i := range pick(2, 10) {
 		banks := a.startBanks(100)
 		old := a.ready(banks)
-		a.pause(500 * time.Millisecond) // Kill the primary at a random time between two uploads.
+		a.pause(500 * time.Millisecond) // Sleep for a random time, so that the kill below hits a random point between uploads.
 		since := app.Clock()
 		if hostDies := i%2 == 1; hostDies {
 			old.Crash()
@@ -44,9 +44,9 @@ func TestArchiveOverFailovers(t *testing.T) {
 	}
 }
 
-// TestRestoreToAnyPoint checks point-in-time recovery by TXID and by timestamp, across compacted segments,
-// a snapshot and a switchover. Each restore must report a transaction at or before the target, and contain
-// exactly the application's state at that transaction.
+// TestRestoreToAnyPoint checks point-in-time recovery by TXID and by timestamp. The archive spans compacted
+// files, a snapshot and a switchover. Each restore must report a transaction at or before the target, and
+// contain exactly the application's state at that transaction.
 func TestRestoreToAnyPoint(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, time.Duration(pick(4, 9))*time.Minute, testcluster.Options{Args: append([]string{"--archive-interval", "200ms", "--archive-compaction", "500ms,2s"}, calm...)})
@@ -58,7 +58,9 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	sure := []int{s.count()} // Numbers of the commits that can still be restored exactly after compaction has merged others.
+	// Compaction merges archived commits, so a restore may stop short of its target. The last commit before a
+	// snapshot or a switchover remains a restore point. Collect the numbers of those commits.
+	sure := []int{s.count()}
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
 	a.must(err)
@@ -92,10 +94,10 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint runs a restore with args, verifies the rows, and returns the number of the restored commit.
-// The argument most is the number of the target commit, and sure lists commits that are known to be
-// restorable. The test fails if the restore goes past the target, or stops short of a commit in sure that
-// precedes the target.
+// restoreToPoint runs a point-in-time restore with args, verifies the rows, and returns the number of the
+// restored commit. The int argument is the number of the target commit. The int slice holds the numbers of
+// commits that are known restore points. The restore must not go past the target, and must reach every known
+// restore point before the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)
@@ -130,7 +132,7 @@ func TestRetentionWhileRestoring(t *testing.T) {
 				"--archive-retention", "2s", "--archive-detail", "200ms,500ms", "--archive-grace", tt.grace.String(),
 			}, calm...)})
 			n := a.startFirst()
-			a.waitArchived(n) // ensures that there is something to restore
+			a.waitArchived(n) // Make sure that the archive has something to restore.
 			s := newSteps(a.world, n)
 			slow := a.startProxy(a.world)
 			slow.Set(s3server.Faults{Delay: tt.delay})

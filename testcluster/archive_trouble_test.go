@@ -56,14 +56,14 @@ func TestArchiveServerInTrouble(t *testing.T) {
 				a.waitArchiveState(primary, "failing", tt.says)
 			case tt.faults.Hang:
 				a.waitArchiveState(primary, "lagging", "")
-			default: // archiving continues despite the faults
+			default: // Archiving must continue despite the faults.
 				_, err := primary.WaitFor(a.ctx, "more in the archive than "+archived, func(s testcluster.Status) bool {
 					return s.Archived(testcluster.DatabaseName).TXID > archived
 				})
 				a.must(err)
 			}
-			// If archiving fails, all commits must be in the backlog, which shows that none of them waited for the
-			// archive.
+			// Commits must not wait for the archive. The writer has finished, so if archiving is failing, the
+			// status must count all of its commits as not yet archived.
 			if s := a.status(primary).Archived(testcluster.DatabaseName); tt.says != "" && (s.Backlog < commits || s.BacklogBytes == 0 || s.BacklogSeconds == 0) {
 				t.Errorf("the backlog does not show: %+v", s)
 			}
@@ -75,12 +75,13 @@ func TestArchiveServerInTrouble(t *testing.T) {
 	}
 }
 
-// forSubtest returns a copy of a that reports failures to t.
+// forSubtest returns a copy of the fixture that reports failures to the subtest t.
 func (a *onS3) forSubtest(t *testing.T) *onS3 {
 	sub, archived, world := *a, *a.archived, *a.world
 	world.t = t
 	archived.world, sub.archived = &world, &archived
-	// Copy the subtest's commit records and writer count back to a, so that later subtests see them.
+	// When the subtest ends, copy its list of commit record files and its writer count back to the parent
+	// fixture, so that later subtests see them.
 	t.Cleanup(func() { a.records, a.workers = world.records, world.workers })
 	return &sub
 }
@@ -109,8 +110,9 @@ func (a *onS3) waitArchiveState(n *testcluster.Node, state, wantErr string) {
 	a.must(err)
 }
 
-// TestFailoverWithoutArchiveServer kills the primary while the S3 server is down. Once the server is back,
-// the new primary must archive the backlog of both primaries.
+// TestFailoverWithoutArchiveServer checks that the archive catches up after a failover during an S3 outage. The
+// test kills the primary while the S3 server is down. Once the server is back, the new primary must archive its
+// own commits and those it received from the old primary.
 func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -134,9 +136,10 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// TestArchiveServerAwayLongerThanTheLog keeps the S3 server down until the node's log exceeds --log-bytes
-// and drops unarchived commits. Archiving must resume when the server returns. A restore with --or-before
-// to a dropped commit must return the last state archived before the outage.
+// TestArchiveServerAwayLongerThanTheLog checks that archiving resumes after a long S3 outage. The outage lasts
+// until the node's commit log exceeds --log-bytes and drops commits that are not yet archived. The test then
+// uses a dropped commit as the target of "restore --or-before". The result must be the last state archived
+// before the outage.
 func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()
 	const bound = 4 << 20
@@ -162,7 +165,8 @@ func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	after := a.checkArchive(n)
 	first, err := strconv.ParseUint(before.TXID, 16, 64)
 	a.must(err)
-	// first+1 is the first commit made during the outage, which the log has dropped.
+	// The TXID first+1 is the first commit made during the S3 outage. The node dropped that commit from its log
+	// before archiving it.
 	again, err := a.restore(a.direct(), "--or-before", "--txid", fmt.Sprint(first+1))
 	if err != nil || again.TXID != before.TXID || again.Checksum != before.Checksum {
 		t.Errorf("restored to %d: %+v, %v; what was archived before is %+v, then %+v", first+1, again, err, before, after)
@@ -209,9 +213,10 @@ func TestArchiveServerIgnoresConditions(t *testing.T) {
 	a.checkArchive(a.primary())
 }
 
-// TestTwoClustersOneArchive starts two clusters concurrently on one archive. Exactly one must become the
-// archive's owner. The other must exit and log the flags that resolve the conflict. When that cluster is
-// started again, it must exit in the same way without writing to the archive.
+// TestTwoClustersOneArchive checks that only one cluster can own an archive. It starts two clusters
+// concurrently on the same archive. One must become the owner. The other must exit and log the flags that
+// resolve the conflict. When the losing cluster is started again, it must exit in the same way without writing
+// to the archive.
 func TestTwoClustersOneArchive(t *testing.T) {
 	t.Parallel()
 	a := newOnS3(t, 90*time.Second, testcluster.Options{Args: calm})
@@ -239,10 +244,11 @@ func TestTwoClustersOneArchive(t *testing.T) {
 	t.Logf("%s was first", winner)
 	a.checkNamesOwner(loser, winner)
 
-	// Restart the cluster that failed to claim the archive, while the owner is archiving.
+	// Of the two clusters that competed for the archive, one won and the other exited. Start the loser again
+	// while the winner is archiving new commits.
 	bank := a.writer(winner, "bank", "--rate", "100")
 	a.waitMore(bank, 100)
-	a.destroy(loser) // Delete its files, so that it starts as a new cluster.
+	a.destroy(loser) // Delete the node's files, so that it starts as a new cluster.
 	a.must(os.Remove(loser.LogFile))
 	through := map[*testcluster.Node]*s3server.Proxy{first: a.proxy, second: own}[loser]
 	through.Reset()

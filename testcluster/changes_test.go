@@ -16,8 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestRowChanges runs two change stream consumers on different nodes while the primary and the nodes they
-// read from are killed. Both must receive the same, complete changes, and none that a failover discards.
+// TestRowChanges checks that the stream of row changes survives node failures. Two consumers start reading on
+// different nodes, and the test kills the primary and then the followers. Both consumers must receive the same,
+// complete changes, and none that a failover discards.
 func TestRowChanges(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: append([]string{"--changes", "*"}, calm...)})
@@ -78,8 +79,9 @@ func TestRowChanges(t *testing.T) {
 	}
 }
 
-// TestRowChangesOfRollback checks that a consumer on a follower receives a rollback as row changes. After
-// the page size changes, it must receive all rows again, along with the reason.
+// TestRowChangesOfRollback checks that rolling a database back to an earlier commit appears as ordinary row
+// changes to a consumer on a follower. The test then changes the database's page size. The consumer must then
+// receive all rows again, along with the reason.
 func TestRowChangesOfRollback(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Size: 2, Args: append([]string{"--changes", "*"}, calm...)})
@@ -87,8 +89,8 @@ func TestRowChangesOfRollback(t *testing.T) {
 	primary := a.primary()
 	reader := mirror.New(testcluster.DatabaseName)
 	// caughtUp lets the consumer read changes up to the primary's current position, and compares its rows with
-	// the primary's. begins is the expected number of times that the consumer has received a full copy of all
-	// rows.
+	// the primary's. The argument says how many times in total the consumer should have received a full copy of
+	// all rows.
 	caughtUp := func(begins int) {
 		t.Helper()
 		status, err := a.primary().Status(a.ctx)
@@ -110,7 +112,9 @@ func TestRowChangesOfRollback(t *testing.T) {
 	written()
 	point := a.waitArchived(primary)
 	written()
-	a.waitArchived(primary) // the position in the status may not include the last commits yet
+	// The next step takes the primary's position from its status, which can lag behind the latest commits.
+	// Waiting for the archive includes a sync request, which brings that position up to date.
+	a.waitArchived(primary)
 	caughtUp(1)
 	before := len(reader.Events)
 	a.rollback(primary, url.Values{"txid": {point}})

@@ -25,12 +25,13 @@ type Options struct {
 	Apps      app.Launcher // Apps launches the test applications as separate processes.
 	Size      int          // number of nodes; default 3
 	Namespace bool         // give each node a network namespace instead of using loopback
-	// Spare is the number of extra hosts, which run no node, in the network that Namespace creates.
+	// Spare is the number of extra hosts to add to the virtual network if Namespace is set. No node runs on
+	// them.
 	Spare     int
 	Nonvoters bool // Every node except the first joins as a nonvoter.
 	Disks     bool // run each node on a [Host], a simulated machine that can lose power
-	// Small, if not 0, gives each node two SmallDisks of this many bytes: one for its data directory and one
-	// for its databases.
+	// Small, if not 0, gives each node two tmpfs file systems ([SmallDisk]) of this many bytes each: one for
+	// its data directory and one for its databases.
 	Small int64
 	// Accounts is the number of accounts that the bank test application has in each database; default 200.
 	Accounts  int64
@@ -42,8 +43,8 @@ type Options struct {
 	Env  []string // extra environment variables for every node
 }
 
-// Cluster is a set of nodes that replicate the databases of the bank test application. It is not safe for
-// concurrent use, but other goroutines may use its nodes.
+// Cluster is a set of lsnode processes for a test. They replicate the databases of a test application that
+// simulates a bank. A Cluster is not safe for concurrent use, but other goroutines may use its nodes.
 type Cluster struct {
 	Options
 	Nodes   []*Node
@@ -175,7 +176,7 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return err
 }
 
-// start implements Start. It runs watch in a new goroutine for each node that it starts.
+// start implements Start. For each node that it starts, it calls the watch function in a new goroutine.
 func (c *Cluster) start(ctx context.Context, watch func(*Node)) error {
 	if err := c.Nodes[0].Start(); err != nil {
 		return err
@@ -205,7 +206,7 @@ func (c *Cluster) StartNode(n *Node) error {
 // isPrimary reports whether s is the status of a primary that accepts writes to all databases.
 func (c *Cluster) isPrimary(s Status) bool { return s.Role == "primary" && c.allInState(s, "primary") }
 
-// isFollowing reports whether s is the status of a follower that streams all databases.
+// isFollowing reports whether s is the status of a follower whose databases are all in the "streaming" state.
 func (c *Cluster) isFollowing(s Status) bool {
 	return s.Role == "follower" && c.allInState(s, "streaming")
 }
@@ -224,7 +225,7 @@ func IsPrimary(s Status) bool {
 	return s.Role == "primary" && s.Database(DatabaseName).State == "primary"
 }
 
-// IsFollowing reports whether s is the status of a follower that streams the default database.
+// IsFollowing reports whether s is the status of a follower whose default database is in the "streaming" state.
 func IsFollowing(s Status) bool {
 	return s.Role == "follower" && s.Database(DatabaseName).State == "streaming"
 }
@@ -244,8 +245,8 @@ func (c *Cluster) WaitSettled(ctx context.Context) error {
 	}
 }
 
-// allFollow waits until all other running nodes follow primary. It returns false if one of them becomes
-// primary instead.
+// allFollow waits until all other running nodes follow the given primary. It returns false if it finds that one
+// of those nodes has become primary instead.
 func (c *Cluster) allFollow(ctx context.Context, primary *Node) (bool, error) {
 	for _, n := range c.Nodes {
 		if n == primary || !n.Running() {
@@ -261,7 +262,8 @@ func (c *Cluster) allFollow(ctx context.Context, primary *Node) (bool, error) {
 	return true, nil
 }
 
-// WaitPrimary waits until a running node that is not in except is primary, and returns it.
+// WaitPrimary waits until a running node is primary, and returns that node. It ignores the nodes passed as
+// arguments.
 func (c *Cluster) WaitPrimary(ctx context.Context, except ...*Node) (*Node, error) {
 	for {
 		n, seen := c.PrimaryNow(ctx, except...)
@@ -276,8 +278,8 @@ func (c *Cluster) WaitPrimary(ctx context.Context, except ...*Node) (*Node, erro
 	}
 }
 
-// PrimaryNow returns a running node, not in except, that reports being primary. If there is none, it
-// returns nil and a summary of the nodes' states.
+// PrimaryNow returns a running node that reports being primary for all databases. It ignores the nodes passed
+// as arguments. If it finds no primary, it returns nil and a summary of the nodes' states.
 func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, string) {
 	var seen []string
 	for _, n := range c.Nodes {
@@ -293,9 +295,11 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits for a failover and returns the new primary: the first node other than old whose writer commits
-// after the [app.Clock] time since. old may be nil. Heir also returns the time of that writer's first commit
-// since its last rejected write.
+// Heir waits for a failover and returns the new primary. The writers map holds the application that tries to
+// write on each node. A node counts as the new primary once its application has committed later than the given
+// [app.Clock] time. The old primary, which may be nil, is ignored.
+//
+// Heir also returns the time of that application's first commit since its last rejected write or restart.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {
@@ -311,8 +315,9 @@ func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since in
 	}
 }
 
-// WaitEqual waits until the named database is primary or streaming on all running nodes, with the same TXID
-// and checksum. The caller must stop all writers first, or the positions may never match.
+// WaitEqual waits until all running nodes report the same TXID and checksum for the named database, and its
+// state is "primary" or "streaming" on each. The caller must stop all writers first, or the positions may never
+// match.
 func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, error) {
 	for {
 		var all []DatabaseStatus
@@ -338,7 +343,7 @@ func (c *Cluster) WaitEqual(ctx context.Context, name string) (DatabaseStatus, e
 	}
 }
 
-// Logs returns an excerpt of at most size bytes from every node's log.
+// Logs returns an excerpt of each node's log. The size argument limits each excerpt, in bytes.
 func (c *Cluster) Logs(size int64) string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
@@ -347,8 +352,8 @@ func (c *Cluster) Logs(size int64) string {
 	return b.String()
 }
 
-// crashHeader matches the first line of a Go crash report. Log excerpts search for this line, because the
-// long goroutine dump after it would push it out of the log's tail.
+// crashHeader matches the first line of a Go crash report. Showing only the end of a log would miss that line,
+// because a long goroutine dump follows it.
 var crashHeader = regexp.MustCompile(`(?m)^(fatal error|panic|SIG[A-Z]+|unexpected fault address|runtime): `)
 
 // logExcerpt returns at most size bytes of log. If the log contains a crash report, the excerpt starts
@@ -361,8 +366,8 @@ func logExcerpt(log string, size int) string {
 	return log[max(0, len(log)-size):]
 }
 
-// Close kills all nodes and their guards, removes the network, and unmounts the nodes' file systems. It
-// leaves other files in place. The caller must stop the applications first.
+// Close kills all nodes and their guard (watchdog) processes, removes the network, and unmounts the nodes' file
+// systems. It leaves other files in place. The caller must stop the applications first.
 func (c *Cluster) Close() error {
 	var errs []error
 	for _, n := range c.Nodes {

@@ -14,9 +14,9 @@ import (
 // the position that a node reports can briefly lag behind the last commit in its file.
 const compareLimit = 10 * time.Second
 
-// Compare waits until all running nodes report the same position for the default database. It then reads
-// each node's file in a separate process, compares raw pages and rows, and returns the common digest. No
-// application may be writing.
+// Compare checks that the default database is identical on all running nodes, and returns its digest. It first
+// waits until the nodes report the same position. It then reads each node's file in a separate process and
+// compares raw pages and rows. No application may be writing.
 func (c *Cluster) Compare(ctx context.Context) (app.Digest, error) {
 	found, err := c.CompareDatabase(ctx, DatabaseName)
 	if err != nil {
@@ -77,12 +77,12 @@ func (c *Cluster) running() (nodes []*Node) {
 type Verdict struct {
 	Committed   int // commits that the applications saw succeed
 	Doubtful    int // commits whose outcome the applications never learned
-	Quarantined int // commits missing from the cluster but found in quarantine
+	Quarantined int // commits lost in a failover, but saved in a node's quarantine directory
 }
 
 // Verify checks the default database on every running node, row by row, against the commits that the
-// applications recorded. A recorded commit that is missing from the database must be in some node's
-// quarantine. No application may be writing.
+// applications recorded. If a successful commit is missing from the database, it must be in some node's
+// quarantine, the directory for commits lost in a failover. No application may be writing.
 func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, error) {
 	v := Verdict{Committed: record.Committed(), Doubtful: record.Doubtful()}
 	var copies []string
@@ -121,9 +121,9 @@ func (c *Cluster) Verify(ctx context.Context, record *oracle.Record) (Verdict, e
 	return v, nil
 }
 
-// Settle runs the final checks of a test: [Cluster.WaitSettled], [Cluster.Compare] and [Cluster.Verify].
-// records are the paths of the files in which the applications recorded their commits. limit is the timeout
-// for all three checks together.
+// Settle runs the final checks of a test: [Cluster.WaitSettled], [Cluster.Compare] and [Cluster.Verify]. The
+// limit argument is the timeout for all three together. The remaining arguments are the paths of the files in
+// which the applications recorded their commits.
 func (c *Cluster) Settle(ctx context.Context, limit time.Duration, records ...string) (Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -159,8 +159,8 @@ func TestDamageIsRepaired(t *testing.T) {
 				continue
 			}
 			w.checkpoint(n)
-			// seen counts the log messages about damage. The node may detect the damage on its own before "lsnode
-			// verify" does.
+			// The seen function counts the node's log messages about damage. The test needs the log because the
+			// node may detect the damage on its own before "lsnode verify" does.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
 				for _, output := range []string{"damage is repaired", "it was overwritten", "pages were modified outside SQLite", "written to outside SQLite"} {
@@ -226,7 +226,8 @@ func (w *world) checkReseed(follower *testcluster.Node) {
 	}
 }
 
-// TestAuditRepairs checks that the periodic audit finds and repairs damage automatically.
+// TestAuditRepairs checks that the periodic verification of page checksums (--audit-interval) finds and repairs
+// a damaged database file automatically.
 func TestAuditRepairs(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: append([]string{"--audit-interval", "1s"}, calm...)})

@@ -15,8 +15,9 @@ import (
 )
 
 // deployCluster is a test cluster in which each lsnode supervises a web application. The application's start
-// script runs the release's migration with "lsnode once", and then appends a line about the start to the
-// notes file.
+// script first runs a migration command through "lsnode once", which runs it once per application version in
+// the whole cluster. The script logs each migration and each start to a shared file that tests inspect (the
+// notes field).
 type deployCluster struct {
 	*webCluster
 	notes notes
@@ -51,7 +52,8 @@ func (w *deployCluster) appFile(n *testcluster.Node, name string) string {
 	return filepath.Join(w.Dir, "app-"+n.Name, name)
 }
 
-// install changes the command and the environment of the nodes' applications, without restarting them.
+// install simulates installing a new version of the application on the given nodes. It rewrites the files that
+// hold the application's command and environment, but restarts nothing.
 func (w *deployCluster) install(release, migration string, nodes ...*testcluster.Node) {
 	for _, n := range nodes {
 		w.must(os.WriteFile(w.appFile(n, "env"), fmt.Appendf(nil, "export RELEASE=%s\nMIGRATION='%s'\n", release, migration), 0o644))
@@ -69,9 +71,10 @@ func (w *deployCluster) awaitApplication(n *testcluster.Node, what string, ok fu
 	})
 }
 
-// TestDeploy deploys an application that lsnode supervises three times. The first deployment runs under load
-// and must not fail a request. The second has a failing migration and must not restart the followers'
-// applications. The third restarts lsnode on the primary's host and must migrate exactly once.
+// TestDeploy checks deployments of an application that runs under lsnode's supervision. It deploys three times:
+//   - The first deployment runs under load and must not fail a request.
+//   - The second has a failing migration and must not restart the followers' applications.
+//   - The third restarts lsnode on the primary's host and must run its migration exactly once.
 //
 // Finally, the primary's application keeps crashing, and another node must take over.
 func TestDeploy(t *testing.T) {
@@ -120,8 +123,9 @@ func TestDeploy(t *testing.T) {
 	w.must(w.WaitSettled(w.ctx)) // The node must keep replicating although its application fails.
 }
 
-// TestHostDiesDuringDeploy crashes the primary's host while its application is starting. The deploy must fail
-// instead of hanging, leave the other hosts serving, and complete when it is repeated.
+// TestHostDiesDuringDeploy checks that a deployment ("lsnode restart-app") fails instead of hanging if the
+// primary's host crashes while its application is starting. The new primary's application must be running
+// afterward, and a repeated deployment must succeed.
 func TestHostDiesDuringDeploy(t *testing.T) {
 	t.Parallel()
 	w := startDeployCluster(t)

@@ -25,9 +25,13 @@ import (
 type archived struct {
 	*world
 	url, dir string
-	token    string   // path of the saved token
-	base     []string // Files that record the commits known to be archived when all nodes were last destroyed.
-	before   int      // Index in world.records of the first writer started since all nodes were last destroyed.
+	token    string // path of the saved copy of the cluster token
+	// base holds the paths of files in which earlier writers recorded their commits. TestDisaster sets it each
+	// time it destroys all nodes. Every commit in these files is known to be archived.
+	base []string
+	// before is the number of leading entries in world.records, the writers' commit record files, that date
+	// from before TestDisaster last destroyed all nodes.
+	before int
 }
 
 // newArchived creates a cluster that archives to a local directory.
@@ -52,7 +56,7 @@ func (w *world) archiveTo(url, dir string) *archived {
 	return &archived{world: w, url: url, dir: dir, token: filepath.Join(w.Dir, "token")}
 }
 
-// startFirst starts the first node, waits until it is primary, and saves the token.
+// startFirst starts the first node, waits until it is primary, and saves a copy of the cluster token.
 func (a *archived) startFirst() *testcluster.Node {
 	a.t.Helper()
 	first := a.Nodes[0]
@@ -63,7 +67,7 @@ func (a *archived) startFirst() *testcluster.Node {
 	return first
 }
 
-// saveToken copies n's token to a.token, outside the data directory.
+// saveToken copies n's cluster token to the file a.token, outside the data directory.
 func (a *archived) saveToken(n *testcluster.Node) {
 	a.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, "cluster.token"))
@@ -81,7 +85,8 @@ func (a *archived) startAll() {
 	a.must(a.WaitSettled(a.ctx))
 }
 
-// destroy kills the nodes and their guards, and deletes their data directories and databases.
+// destroy kills the nodes and their guard (watchdog) processes, and deletes their data directories and
+// databases.
 func (a *archived) destroy(nodes ...*testcluster.Node) {
 	a.t.Helper()
 	for _, n := range nodes {
@@ -94,8 +99,8 @@ func (a *archived) destroy(nodes ...*testcluster.Node) {
 	}
 }
 
-// startFromArchive bootstraps a cluster on the given node from the archive and the saved token. The other
-// nodes then join it.
+// startFromArchive bootstraps a cluster on the given node from the archive and the saved cluster token. The
+// other nodes then join it.
 func (a *archived) startFromArchive(first *testcluster.Node) {
 	a.t.Helper()
 	first.Peers, first.TokenFile = nil, a.token
@@ -123,9 +128,10 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords returns files that record commits which are certain to be in the archive. To get them, it
-// copies the files in which the writers record their commits, and then waits until the archive has caught up.
-// The result also includes a.base, the files from before all nodes were last destroyed.
+// archivedRecords returns the paths of files that list commits known to be in the archive. Each test writer
+// records its commits in a file. archivedRecords copies those files and then waits until the archive has caught
+// up. If the test has destroyed and restored the cluster, the earlier writers are represented by the copies in
+// a.base.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -140,9 +146,9 @@ func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	return copies
 }
 
-// checkCommits checks the database at path against the writers' commit records. The argument sure lists
-// record files, and the database must contain every commit in them. It must not contain a commit that no
-// writer recorded, or one that differs from its record.
+// checkCommits checks the database at path against the files in which the test writers recorded their commits.
+// The database must contain every commit in the given files. It must not contain a commit that no writer
+// recorded, or one that differs from its record.
 func (a *archived) checkCommits(path string, sure []string) {
 	a.t.Helper()
 	for _, check := range []struct {
@@ -225,9 +231,9 @@ func (a *archived) refusedStart(n *testcluster.Node) string {
 	return n.LogTail(4 << 10)
 }
 
-// TestDisaster destroys all nodes under load, twice. Each time it bootstraps a different node from only the
-// archive and the token. The cluster must keep its ID, contain all archived commits, and continue
-// archiving.
+// TestDisaster checks that a cluster can be rebuilt from only the archive and the cluster token. It destroys
+// all nodes under load, twice, and bootstraps a different node each time. The cluster must keep its ID, contain
+// all archived commits, and continue archiving.
 func TestDisaster(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -268,8 +274,8 @@ func TestDisaster(t *testing.T) {
 	}
 }
 
-// TestForeignArchive checks that a node without the right token does not write to an archive, that
-// --adopt-archive takes the archive over, and that the previous owner is then locked out.
+// TestForeignArchive checks that a node does not write to the archive of another cluster, whose token it lacks.
+// With --adopt-archive the node must take the archive over, and the previous owner must then be locked out.
 func TestForeignArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 2*time.Minute, testcluster.Options{Args: calm})
@@ -319,7 +325,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	sure := a.archivedRecords(other)
 
-	// The old cluster still serves its applications, but can no longer archive.
+	// Restart the cluster that owned the archive before another cluster took it over. It must still accept
+	// writes, but fail to archive them.
 	a.must(a.StartNode(owner))
 	_, err = owner.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
@@ -333,7 +340,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// The adoption is permanent: the new cluster does not need --adopt-archive again.
+	// Taking over an archive is permanent: the new owner can later be rebuilt from the archive without
+	// --adopt-archive.
 	a.saveToken(other)
 	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args
@@ -343,9 +351,9 @@ func TestForeignArchive(t *testing.T) {
 	a.checkCommits(other.DB(testcluster.DatabaseName), sure)
 }
 
-// TestRestoreIsCutOff repeatedly kills a node that is restoring from the archive. The kills alternate
-// between the start of the download and a random time. After each kill the database must be either absent
-// or complete, and the restore must eventually finish.
+// TestRestoreIsCutOff checks that an interrupted restore never leaves a partial database. It repeatedly kills a
+// node that is restoring from the archive, alternately when the download starts and at a random time. After
+// each kill the database must be either absent or complete, and the restore must eventually finish.
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})
@@ -414,9 +422,9 @@ func fileExists(path string) bool {
 	return err == nil
 }
 
-// TestJoinFromArchive checks that a joining node gets the database from the archive and the newer commits
-// from a log, without reading pages from the primary's database. If its archive is empty, it must get the
-// database from a node instead.
+// TestJoinFromArchive checks that a joining node downloads the database from the archive and then catches up,
+// without reading pages from the primary's database file. A node that is configured with an empty archive must
+// get the pages from the primary instead.
 func TestJoinFromArchive(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 3*time.Minute, testcluster.Options{Nonvoters: true, Args: calm})
@@ -434,7 +442,7 @@ func TestJoinFromArchive(t *testing.T) {
 		a.must(err)
 		return v
 	}
-	for range 2 { // interrupt the download twice
+	for range 2 { // Interrupt the node's download from the archive twice.
 		a.must(a.StartNode(second))
 		a.eventually("what is fetched", func() bool { return a.fetching(second) || fileExists(second.DB(testcluster.DatabaseName)) }, nil)
 		second.Kill()

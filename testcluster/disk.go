@@ -39,8 +39,8 @@ func DiskMissing() string {
 	return ""
 }
 
-// NewDisk creates an empty file system of size bytes in the file image and mounts it at dir, creating dir
-// if necessary.
+// NewDisk creates an image file of the given size in bytes, formats it as an empty file system, and mounts it
+// at dir. It creates dir if necessary.
 func NewDisk(image, dir string, size int64) (*Disk, error) {
 	d := &Disk{image: image, dir: dir}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -120,7 +120,7 @@ func (d *Disk) Fail(rng *rand.Rand) error {
 // does nothing at all.
 func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(4) == 0 {
-		return nil // Flush nothing, so that data that was not fsynced can all be lost.
+		return nil // Flush nothing, so that the power failure can lose all unsynced data.
 	}
 	var files []string
 	err := filepath.WalkDir(d.dir, func(path string, e fs.DirEntry, err error) error {
@@ -140,7 +140,8 @@ func (d *Disk) writeSome(rng *rand.Rand) error {
 	if rng.IntN(2) == 0 {
 		return nil
 	}
-	// Syncing a new file commits the journal, including the size changes of all other files.
+	// An fsync of a new file makes ext4 commit its journal. That also makes the size changes of the other files
+	// durable.
 	f, err := os.CreateTemp(d.dir, "commit-")
 	if err != nil {
 		return err

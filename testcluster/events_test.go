@@ -23,8 +23,8 @@ type eventCollector struct {
 	all []events.Event
 }
 
-// until collects n's events, resuming after the last one collected. It returns the first new event for
-// which the function found returns true.
+// until collects n's events, resuming after the last one collected. It returns the first new event that
+// satisfies the given predicate.
 func (f *eventCollector) until(ctx context.Context, n *testcluster.Node, what string, found func(events.Event) bool) events.Event {
 	f.t.Helper()
 	client := &api.Client{Address: n.HTTP}
@@ -76,8 +76,8 @@ func (f *eventCollector) count(ok func(events.Event) bool) (n int) {
 	return n
 }
 
-// TestEventStream checks that a node's event stream reports commits, a switchover, and the death and return
-// of a primary, and that it resumes without a gap after the node restarts.
+// TestEventStream checks that a node's event stream reports commits, a switchover, and the death and return of
+// a primary. The stream must also resume without a gap after the node restarts.
 func TestEventStream(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{Args: calm})
@@ -96,7 +96,7 @@ func TestEventStream(t *testing.T) {
 	heir := w.primary(old)
 	stream.until(w.ctx, old, "a new primary", func(e events.Event) bool { return e.Type == events.Primary && e.Primary == heir.Name })
 	follows := func(e events.Event) bool { return e.Type == events.Role && e.Role == "follower" }
-	if stream.count(follows) == 0 { // the role and primary events may come in either order
+	if stream.count(follows) == 0 { // The "role" event may come before or after the "primary" event.
 		stream.until(w.ctx, old, "to follow it", follows)
 	}
 	if n := stream.count(func(e events.Event) bool { return e.Type == events.Fence && e.Change == events.ChangeClosed }); n != 1 {
@@ -128,13 +128,16 @@ func TestEventStream(t *testing.T) {
 	checkCommitEventRate(t, stream.all)
 }
 
-// checkCommitEventRate checks that a database's consecutive commit events are at least 200 ms apart.
+// checkCommitEventRate checks that a database's consecutive commit events are at least 200 ms apart, unless the
+// node restarted between them.
 func checkCommitEventRate(t *testing.T, all []events.Event) {
 	t.Helper()
 	last, pairs := map[string]time.Time{}, 0
 	for _, e := range all {
 		if e.Type == events.Started {
-			clear(last) // A restarted node may emit its first commit event immediately.
+			// Forget the times of the earlier commit events, because the minimum interval between them does not
+			// apply across a node restart.
+			clear(last)
 		}
 		if e.Type != events.Commit {
 			continue

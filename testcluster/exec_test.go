@@ -32,10 +32,10 @@ func (n notes) read() string {
 	return string(text)
 }
 
-// await waits until the file contains line as a complete line.
+// await waits until the file contains the given text as a complete line.
 func (n notes) await(line string) { n.w.t.Helper(); n.awaitPart("\n" + line + "\n") }
 
-// awaitPart waits until the file contains the substring part.
+// awaitPart waits until the file contains the given substring.
 func (n notes) awaitPart(part string) {
 	n.w.t.Helper()
 	for !strings.Contains("\n"+n.read(), part) {
@@ -155,7 +155,9 @@ func TestExecOnPrimary(t *testing.T) {
 	}
 	w.must(w.WaitSettled(w.ctx))
 	w.must(os.Truncate(appLog.path, 0))
-	w.must(second.Stop()) // While the primary is suspended, its application keeps running.
+	// Suspend the primary's lsnode process with SIGSTOP to force a failover. Its application keeps running
+	// until lsnode resumes and stops it.
+	w.must(second.Stop())
 	third := w.primary(second)
 	appLog.await("wrote " + third.Name)
 	checkReadOnly(t, second)
@@ -206,9 +208,9 @@ func TestExecRestart(t *testing.T) {
 	}
 }
 
-// TestExecMakesDatabases covers applications that create their own databases. A follower must not start its
-// application until the application on the primary has created a database. Otherwise the follower's
-// application would create a separate file instead of opening the replica.
+// TestExecMakesDatabases checks that a follower does not start its --exec application until the application on
+// the primary has created a database. Otherwise the follower's application would create a separate file instead
+// of opening the replica.
 func TestExecMakesDatabases(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, time.Minute, testcluster.Options{Size: 3, Databases: []string{}})

@@ -13,8 +13,9 @@ import (
 	"time"
 )
 
-// Guards returns the PIDs of the node's guard processes. A running node has one guard. The guard of an
-// earlier lsnode process that was killed may also linger briefly.
+// Guards returns the PIDs of the node's guards, the watchdog processes that make the databases read-only if
+// lsnode crashes or hangs. A running node normally has one. The guard of an earlier lsnode process that was
+// killed may also linger briefly.
 func (n *Node) Guards() []int {
 	var pids []int
 	entries, err := filepath.Glob("/proc/[0-9]*/cmdline")
@@ -41,7 +42,7 @@ func (n *Node) Guards() []int {
 // Signal sends s to the node's process group, as a supervisor would.
 func (n *Node) Signal(s syscall.Signal) error { return n.signal(s) }
 
-// SignalGuards sends a signal to the node's guards.
+// SignalGuards sends a signal to the node's guard (watchdog) processes.
 func (n *Node) SignalGuards(s syscall.Signal) error {
 	var errs []error
 	for _, pid := range n.Guards() {
@@ -52,8 +53,9 @@ func (n *Node) SignalGuards(s syscall.Signal) error {
 	return errors.Join(errs...)
 }
 
-// AwaitGuard waits until the node reports a live guard and returns its PID. It ignores the PIDs passed as
-// arguments. Pass the PID of a guard that was just killed, because the node may still report it as alive.
+// AwaitGuard waits until the node reports a live guard (watchdog) process, and returns the guard's PID. It
+// ignores the PIDs passed as arguments. Pass the PID of a guard that was just killed, because the node may
+// still report it as alive.
 func (n *Node) AwaitGuard(ctx context.Context, not ...int) (int, error) {
 	s, err := n.WaitFor(ctx, "a guard", func(s Status) bool {
 		return s.Guard.State == "alive" && !slices.Contains(not, s.Guard.PID)
@@ -61,8 +63,8 @@ func (n *Node) AwaitGuard(ctx context.Context, not ...int) (int, error) {
 	return s.Guard.PID, err
 }
 
-// KillGuards sends SIGKILL to the node's guards and waits for them to exit. A running node then starts a
-// new guard.
+// KillGuards sends SIGKILL to the node's guard (watchdog) processes and waits for them to exit. A running node
+// then starts a new guard.
 func (n *Node) KillGuards() error {
 	pids := n.Guards()
 	if err := n.SignalGuards(syscall.SIGKILL); err != nil {

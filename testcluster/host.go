@@ -46,11 +46,12 @@ func (h *Host) newBoot() error {
 	return nil
 }
 
-// PowerOff simulates a power failure. It suspends the node, its guards and the given applications, so that
-// work in progress stays half done. It then cuts the disk's power, kills the processes and unmounts the
-// disk. It is not an error if the guard has already killed the node.
+// PowerOff simulates a power failure. It suspends the node, the node's guard (watchdog) processes and the given
+// applications, so that work in progress stays half done. It then cuts the disk's power, kills the processes
+// and unmounts the disk. It is not an error if the node has already exited, for example because the watchdog
+// killed it.
 func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
-	// The processes cannot be suspended atomically, so suspend them in random order.
+	// The processes cannot all be suspended at the same instant, so suspend them in random order.
 	halt := func() error {
 		if err := h.Stop(); h.Running() {
 			return err
@@ -78,8 +79,8 @@ func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 // PowerOn boots the host. It does not start the node.
 func (h *Host) PowerOn() error { return errors.Join(h.newBoot(), h.disk.PowerOn()) }
 
-// withBootID returns a command line that runs argv in a mount namespace where the file boot replaces the
-// kernel's boot ID.
+// withBootID returns a command line that runs argv with a fake kernel boot ID, in its own mount namespace. The
+// boot argument is the path of the file that holds the fake ID.
 func withBootID(boot string, argv []string) []string {
 	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	return append([]string{"unshare", "--mount", "sh", "-c", script, boot}, argv...)

@@ -19,13 +19,17 @@ import (
 
 // NodeConfig configures one lsnode process.
 type NodeConfig struct {
-	Name      string
-	Binary    string    // path of the lsnode binary
-	DataDir   string    // created if missing
-	Listen    string    // HOST:PORT for node-to-node traffic
-	HTTP      string    // HOST:PORT of the HTTP API
-	Databases []string  // Values of the --db flag, each [NAME=]PATH. If empty, replicas go in the data directory.
-	Peers     []string  // nodes to join; if empty, the command is "run" instead of "join"
+	Name    string
+	Binary  string // path of the lsnode binary
+	DataDir string // created if missing
+	Listen  string // HOST:PORT for node-to-node traffic
+	HTTP    string // HOST:PORT of the HTTP API
+	// Databases holds the values of the --db flag, each [NAME=]PATH. If it is empty, replicas go in the data
+	// directory by default.
+	Databases []string
+	// Peers lists the addresses of the nodes to join. If it is empty, the node starts with "lsnode run" instead
+	// of "lsnode join".
+	Peers     []string
 	TokenFile string    // Path of the cluster token file. If empty, the node uses the token in its data directory.
 	Nonvoter  bool      // Join the cluster without a vote (--nonvoter).
 	Args      []string  // extra flags
@@ -130,7 +134,7 @@ func startProcess(argv, env []string, logFile string) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // The child process inherits its own descriptor for the file.
+	defer log.Close() // Closing is safe, because the child has its own descriptor for the file.
 	fmt.Fprintf(log, "=== %s start %q\n", time.Now().Format(time.RFC3339Nano), argv)
 	p := &process{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
@@ -277,9 +281,9 @@ func (n *Node) Cont() error { return n.signal(syscall.SIGCONT) }
 // ErrKilled is wrapped by the error that Terminate returns when it had to kill the process.
 var ErrKilled = errors.New("did not end in time and was killed")
 
-// Terminate sends SIGTERM to the node and waits for it to exit, killing it after timeout. It returns an
-// error if the signal could not be sent, or the node had to be killed or did not exit with status 0. It
-// does nothing if the node is not running.
+// Terminate sends SIGTERM to the node and waits for it to exit. If the timeout expires first, Terminate kills
+// the node and returns an error. It also returns an error if it cannot send the signal or the exit status is
+// not 0. It does nothing if the node is not running.
 func (n *Node) Terminate(timeout time.Duration) error {
 	p := n.current()
 	if p == nil || !n.Running() {
@@ -300,8 +304,8 @@ func (n *Node) Terminate(timeout time.Duration) error {
 	}
 }
 
-// WaitExit waits until the node's process exits and returns its exit error. That is nil for status 0, or if
-// the node was never started. If ctx is done first, WaitExit returns an error that wraps ctx.Err().
+// WaitExit waits until the node's process exits and returns its exit error. The error is nil if the exit status
+// is 0 or the node was never started. If ctx is done first, WaitExit returns an error that wraps ctx.Err().
 func (n *Node) WaitExit(ctx context.Context) error {
 	p := n.current()
 	if p == nil {
@@ -329,8 +333,9 @@ func (n *Node) Dial(ctx context.Context, network, address string) (net.Conn, err
 // because not every status change produces an event.
 const statusPoll = 25 * time.Millisecond
 
-// WaitFor polls the node's status until cond returns true. It returns an error, along with the last status
-// received, if ctx is done or the process exits first. The string what describes the condition in that error.
+// WaitFor polls the node's status until cond returns true. If ctx is done or the process exits first, it
+// returns the last status received and an error. The string argument describes the awaited condition for the
+// error message.
 func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool) (Status, error) {
 	var last Status // most recent successful response
 	for {
@@ -351,8 +356,8 @@ func (n *Node) WaitFor(ctx context.Context, what string, cond func(Status) bool)
 	}
 }
 
-// DB returns the path of the named database on this node: the configured path if there is one, and
-// otherwise the default replica path.
+// DB returns the path of the named database on this node. If n.Databases does not list the database, DB returns
+// the default replica path in the data directory.
 func (n *Node) DB(name string) string {
 	for _, db := range n.Databases {
 		if path, ok := cutName(db, name); ok {

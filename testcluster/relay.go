@@ -12,11 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// relay forwards Ethernet frames between the hub's ports after a delay. It replaces the bridge, so the
-// delay applies to all traffic between hosts, whether TCP, UDP or ARP.
+// relay simulates network latency by forwarding Ethernet frames between the hosts' ports (p1, p2 and so on)
+// after a delay. It replaces the Linux bridge that normally connects those ports, so the delay applies to all
+// traffic between hosts, whether TCP, UDP or ARP.
 //
 //	p1 ─▶ queue ─┬▶ p2
-//	             └▶ p3    and likewise from each port to all others
+//	             └▶ p3      and likewise from each port to all others
 type relay struct {
 	ports []*os.File // packet sockets, one for each port
 	delay time.Duration
@@ -38,7 +39,8 @@ type delayedFrame struct {
 	data []byte
 }
 
-// openRelay starts relaying frames between the given number of hub ports, which are named p1, p2 and so on.
+// openRelay starts forwarding frames, with a delay, between the network interfaces p1, p2 and so on in the hub
+// namespace. The ports argument is the number of those interfaces.
 func openRelay(hub Namespace, ports int, delay time.Duration) (*relay, error) {
 	r := &relay{delay: delay}
 	err := hub.inside(func() error {
@@ -117,7 +119,7 @@ func (r *relay) send(i int, queue <-chan delayedFrame) {
 	}
 }
 
-// close stops the relay. Queued frames are lost.
+// close stops the relay. Queued frames are discarded, but close waits until the last one is due.
 func (r *relay) close() error {
 	var errs []error
 	for _, port := range r.ports {
@@ -127,8 +129,9 @@ func (r *relay) close() error {
 	return errors.Join(errs...)
 }
 
-// Slow delays every packet between hosts by delay, plus up to 25% of jitter, until [Network.Quicken] is
-// called.
+// Slow delays every packet between hosts by the given duration, plus up to 25% of jitter, until
+// [Network.Quicken] is called. In the meantime the hosts are detached from the bridge, so they cannot reach
+// [HubAddress].
 func (n *Network) Slow(delay time.Duration) error {
 	if n.relay != nil {
 		return errors.New("slow network: it is slow already")

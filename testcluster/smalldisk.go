@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SmallDisk is a size-limited tmpfs for disk-full tests. Filling it does not stop the processes that use
-// it. It requires root.
+// SmallDisk is a size-limited tmpfs for disk-full tests. A test can fill it while processes are using it. It
+// requires root.
 type SmallDisk struct{ dir string }
 
 // NewSmallDisk mounts an empty tmpfs of size bytes at dir, creating dir if necessary.

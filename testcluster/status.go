@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Status holds the fields of the GET /v1/status response that tests use.
+// Status holds a subset of the fields of the GET /v1/status response.
 type Status struct {
 	Cluster   string           `json:"cluster"`
 	Node      string           `json:"node"`
@@ -71,7 +71,8 @@ type DiskStatus struct {
 	FreeBytes int64  `json:"free_bytes"`
 }
 
-// GuardStatus is the state of the node's guard process.
+// GuardStatus is the state of the node's guard, the watchdog process that makes the databases read-only if
+// lsnode crashes or hangs.
 type GuardStatus struct {
 	State    string `json:"state"`
 	PID      int    `json:"pid"`
