@@ -125,8 +125,9 @@ func TestKilledWriterGoesOn(t *testing.T) {
 	}
 }
 
-// The reader detects wrong balances, partial transactions and reverted data. Comparing the database with
-// the commit log detects missing, unexpected and altered rows.
+// The test tools detect a damaged database. The "reader" application detects wrong balances, partial
+// transactions and reverted data. A comparison with the writer's log of commits detects missing, unexpected and
+// altered rows.
 func TestDamageIsSeen(t *testing.T) {
 	for name, damage := range map[string]string{
 		"money":   "UPDATE account SET balance=balance+1 WHERE id=1",
@@ -253,8 +254,9 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// Windows ignores probes that overlap an excluded interval. A window ends before an excluded interval, and a
-// new one starts after it.
+// The function Windows turns a log of write attempts into the time intervals in which a node accepted writes.
+// It ignores attempts that overlap an interval that the caller excludes, and no result spans an excluded
+// interval.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"
@@ -277,7 +279,8 @@ func TestWindowsExcept(t *testing.T) {
 	}
 }
 
-// With --reopen, a reader records that its file is missing and waits for it to return.
+// With --reopen, the "reader" application survives the removal of its database file. It records that the file
+// is missing, and resumes when the file is back.
 func TestReaderOfMissingFile(t *testing.T) {
 	db, record := bank(t)
 	seen := filepath.Join(t.TempDir(), "looks")
@@ -314,8 +317,8 @@ func TestReaderOfMissingFile(t *testing.T) {
 	}
 }
 
-// With --ack, the bank application requests a sync after each commit and records only the syncs that
-// succeed.
+// With --ack, the "bank" application asks the node after each commit to confirm that the commit is durable. It
+// records a commit as durable only if that request succeeds.
 func TestBankSyncs(t *testing.T) {
 	asked := 0
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -361,7 +364,8 @@ func TestWindowsOverlap(t *testing.T) {
 	}
 }
 
-// The digest's checksum matches the LTX checksum, whether the pages are in the database file or in the WAL.
+// The database checksum that Launcher.Digest computes is the same whether the pages are in the database file or
+// in the WAL. It equals the checksum that the LTX library computes for the file.
 func TestDigest(t *testing.T) {
 	db, _ := bank(t)
 	c, err := Open(db, Settings{Busy: time.Second, AutoCheckpoint: -1})

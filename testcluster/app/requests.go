@@ -20,12 +20,14 @@ import (
 )
 
 // runRequests runs concurrent clients that each repeatedly insert a row and wait until it is durable on a
-// quorum. The report's Values holds the latencies.
+// quorum. [Report.Values] holds the latencies.
 //
-// The --client flag selects how:
-//   - By default, clients commit locally and then request a sync from lsnode. Like the threads of an
-//     application, they share one database connection and one connection to the node.
-//   - With "extension", each client has its own connection with lsnode.so loaded, and only commits.
+// The --client flag selects how the clients write:
+//   - By default, a client commits locally and then asks lsnode to confirm that a quorum has the commit. Like
+//     the threads of an application, the clients share one database connection and one client for the node's
+//     API.
+//   - With "extension", each client has its own connection with lsnode.so loaded. The extension makes each
+//     commit wait for the quorum.
 //   - With "rqlite", each client sends the insert to rqlite.
 func runRequests(ctx context.Context, r *run) error {
 	switch r.client {
@@ -102,8 +104,8 @@ func (r *run) commitWithExtension(ctx context.Context) (err error) {
 	})
 }
 
-// concurrently calls step in a loop from one goroutine per client until the run ends, and records the
-// latencies. A client stops at its first error.
+// concurrently starts one goroutine per client. Each goroutine calls the step callback repeatedly, until the
+// run ends or the callback fails. The latencies of the successful calls go into the report.
 func (r *run) concurrently(ctx context.Context, step func(client int) error) error {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -136,7 +138,8 @@ func (r *run) concurrently(ctx context.Context, step func(client int) error) err
 	return errors.Join(errs...)
 }
 
-// requestTimeout is the timeout for a request, including its response.
+// requestTimeout limits how long a benchmark client waits for one request to lsnode or rqlite, including the
+// response.
 const requestTimeout = 30 * time.Second
 
 // poster sends HTTP requests sequentially over one connection. It uses no background goroutines, to keep

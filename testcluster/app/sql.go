@@ -61,8 +61,8 @@ func newStream(addresses, tokenFile, db string) (*stream, error) {
 	return s, nil
 }
 
-// exec runs a statement and returns a [*remoteError] if the request or the statement fails. For ROLLBACK it
-// ignores failures, because a transaction never takes effect unless its COMMIT is sent.
+// exec runs a statement and returns a [*remoteError] if the request or the statement fails. It ignores a failed
+// ROLLBACK, because the transaction cannot take effect without a COMMIT anyway.
 func (s *stream) exec(query string, args ...any) error {
 	if strings.HasPrefix(query, "BEGIN") {
 		s.baton = "" // abandon any transaction that is still open
@@ -125,8 +125,9 @@ func runExec(ctx context.Context, r *run) error {
 // the row on purpose, so that the test detects the duplicate execution.
 const addRow = `INSERT INTO register(worker, seq, payload, crc) VALUES(?, ?, ?, ?) ON CONFLICT DO UPDATE SET payload=x'', crc=0`
 
-// execute adds one row through the SQL function lsnode_exec. It increments [Report.Unseen] if the row is not
-// visible in the local database afterwards.
+// execute adds one row through the SQL function lsnode_exec, which runs the insert on the primary. When that
+// function returns, the row should already have been replicated to this host's database. If a query does not
+// find the row there, execute increments [Report.Unseen].
 func (w *writer) execute(seq int64, payload []byte) error {
 	crc := oracle.Sum(payload)
 	if err := w.log.Intend(seq, crc, Clock()); err != nil {

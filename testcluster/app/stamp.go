@@ -11,8 +11,9 @@ import (
 
 const stampSchema = `CREATE TABLE IF NOT EXISTS stamp(seq INTEGER PRIMARY KEY, payload BLOB)`
 
-// runStamp commits numbered rows at the configured rate, continuing after the highest existing number. The
-// report's Values holds the [Clock] time at which each commit returned; the last value belongs to row Seq.
+// runStamp commits numbered rows to the table "stamp" at the configured rate, continuing after the highest
+// existing number. It reports the [Clock] time at which each commit returned in [Report.Values], and the number
+// of the last row in [Report.Seq].
 func runStamp(ctx context.Context, r *run) (err error) {
 	c, err := Open(r.db, Settings{Busy: 5 * time.Second, Synchronous: r.sync, AutoCheckpoint: r.autockpt})
 	if err != nil {
@@ -119,8 +120,8 @@ func watchFile(path string) (int, error) {
 	return fd, nil
 }
 
-// waitFile blocks until the file has been written since the last call, or until the timeout expires. The
-// caller must check whether anything changed.
+// waitFile blocks until the inotify descriptor fd has a pending event or the timeout expires, and then discards
+// all pending events. The caller must check whether the watched file changed.
 func waitFile(fd int, timeout time.Duration) error {
 	_, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, int(max(timeout.Milliseconds(), 1)))
 	if err != nil && !errors.Is(err, unix.EINTR) {
@@ -134,8 +135,8 @@ func waitFile(fd int, timeout time.Duration) error {
 	}
 }
 
-// sleepUntil blocks the thread in nanosleep until the [Clock] time at. It avoids the runtime's timers,
-// which can be a millisecond late.
+// sleepUntil blocks the thread in nanosleep until the given [Clock] time. It avoids the runtime's timers, which
+// can be a millisecond late.
 func sleepUntil(at int64) {
 	if d := at - Clock(); d > 0 {
 		t := unix.NsecToTimespec(d)

@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// syncTimeout is the timeout for a sync request, so that a hung node does not hang the application.
+// syncTimeout limits how long the application waits for its node to confirm that commits are durable on a
+// quorum. Without the limit, a hung node would hang the application.
 const syncTimeout = 2 * time.Second
 
-// syncer requests syncs from the application's local node over HTTP.
+// syncer asks the application's local node, over HTTP, to confirm that earlier commits are durable on a quorum.
 type syncer struct {
 	url    string
 	client http.Client

@@ -14,7 +14,7 @@ import (
 // Page is the JSON response of the web application.
 type Page struct {
 	Node string `json:"node"` // the application's --name
-	Seq  int64  `json:"seq"`  // highest sequence number that this client wrote
+	Seq  int64  `json:"seq"`  // highest sequence number among the requesting client's notes
 	All  int64  `json:"all"`  // number of notes from all clients
 }
 
@@ -66,5 +66,5 @@ func (r *run) serveNotes(w http.ResponseWriter, request *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(page) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(page) // a write error only means that the client has disconnected
 }

@@ -21,8 +21,8 @@ import (
 
 const wirePage = 4096
 
-// runMark overwrites a page of the --db file with increasing numbers at the configured rate.
-// [Report.Values] holds the [Clock] time of each write.
+// runMark repeatedly overwrites the first page of the --db file, at the configured rate. Each write stores the
+// next sequence number in the page. [Report.Values] holds the [Clock] time of each write.
 func runMark(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {
@@ -46,8 +46,8 @@ func runMark(ctx context.Context, r *run) error {
 	return nil
 }
 
-// runSpot watches the --db file for the numbers that runMark writes. [Report.Values] holds the [Clock] time
-// at which each number was first seen.
+// runSpot watches the --db file, whose first page holds a sequence number that runMark increments.
+// [Report.Values] holds the [Clock] time at which each number, or a higher one, was first seen.
 func runSpot(ctx context.Context, r *run) error {
 	return r.eachMark(ctx, func(page []byte) error {
 		now, seq := Clock(), int64(binary.LittleEndian.Uint64(page))
@@ -58,8 +58,8 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry watches the --db file and sends its page over TCP, to runLand, whenever the number in the page
-// changes.
+// runCarry watches the --db file, whose first page holds a sequence number that runMark increments. Whenever it
+// sees a new number, it sends that page over TCP to the process that runs runLand.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {
@@ -72,7 +72,7 @@ func runCarry(ctx context.Context, r *run) (err error) {
 	})
 }
 
-// runLand accepts one connection and writes each page it receives to its file.
+// runLand accepts one TCP connection and writes each page that it receives to the start of the --db file.
 func runLand(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {
@@ -109,8 +109,8 @@ func (r *run) ready() error {
 	return r.out.Encode(r.report)
 }
 
-// eachMark watches the --db file until ctx is done. Whenever it finds a new number in the file's first
-// page, it passes that page to the callback.
+// eachMark watches the --db file until ctx is done. The file's first page starts with a sequence number that
+// another process increments. Whenever eachMark sees a new number, it passes the page to the callback.
 func (r *run) eachMark(ctx context.Context, do func(page []byte) error) error {
 	f, err := os.Open(r.db)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isolateCPUs pins the processes in isolated to the last CPU and those in rest to all other CPUs, until
-// restore is called. Child processes inherit the affinity.
+// isolateCPUs takes two lists of process IDs. It pins the second list to the last CPU and the first list to all
+// other CPUs, until the returned function is called. New child processes inherit the affinity.
 func isolateCPUs(rest, isolated []int) (restore func(), err error) {
 	var all, last unix.CPUSet
 	if err := unix.SchedGetaffinity(0, &all); err != nil {

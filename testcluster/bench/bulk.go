@@ -96,9 +96,9 @@ func waitVisible(ctx context.Context, n *testcluster.Node, row int64) error {
 	}
 }
 
-// peakLimit is the target for a follower's peak memory during a bulk insert, in MB. The target is fixed
-// because memory use must not grow with the size of the insert. It is lower than the amount inserted by
-// default.
+// peakLimit is the target for a follower's peak memory during a bulk insert, in MB. The target is a constant
+// because memory use must not grow with the size of the insert. With default flags the benchmark inserts 256
+// MB, so a follower that buffers the whole insert misses the target.
 const peakLimit = 160
 
 // addPeaks reports the peak memory use of the followers and of the primary.

@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// changes measures how much the change log slows down a writer at full speed, and the latency from a commit
-// to its change event.
+// changes measures the cost of change data capture (--changes): how much it slows down a writer at full speed.
+// It also measures the latency from a commit to its change event.
 func (b *bench) changes(ctx context.Context) error {
 	if why := b.lacks("run", "--changes"); why != "" {
 		b.skip("changes", why)
@@ -56,8 +56,8 @@ func (b *bench) changes(ctx context.Context) error {
 	return nil
 }
 
-// changeLogCost compares write throughput and CPU use in three clusters of the given size: one without the
-// change log, one with it, and one that also delivers the changes to a webhook.
+// changeLogCost compares write throughput and CPU use in three clusters of the given size. The first runs
+// without change data capture, the second with it, and the third also delivers the changes to a webhook.
 func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err error) {
 	name, least := "alone", 0.9
 	if size > 1 {
@@ -89,8 +89,8 @@ func (b *bench) changeLogCost(ctx context.Context, size int, hook string) (err e
 	return errors.Join(b.rates(all), b.cpuUsage(all, primaries))
 }
 
-// cpuUsage reports the CPU use of the primary in each configuration at 1,000 commits per second. pids[i] is
-// the primary's process for all[i].
+// cpuUsage reports the primary's CPU use in each benchmark configuration at 1,000 commits per second. pids[i]
+// is the process ID of the primary in configuration all[i].
 func (b *bench) cpuUsage(all []contender, pids []int) error {
 	shares := make([][]float64, len(all))
 	err := b.rounds(len(all), func(_, i int) error {
@@ -154,8 +154,8 @@ func (b *bench) eventLags(ctx context.Context, c *testcluster.Cluster, rate int)
 		return nil, err
 	}
 	last <- done.Seq
-	// Commit one more row. The callback of client.Changes checks for the end only when an event arrives, so it
-	// needs one more event to return.
+	// Commit one more row. The goroutine that receives change events checks whether it is done only when an
+	// event arrives, so it may need one more event to exit.
 	if _, err := b.runApp("stamp", "--db", firstDB(c), "--count", "1"); err != nil {
 		return nil, err
 	}

@@ -7,9 +7,9 @@
 //	part ── rounds ──▶ contender, contender, … ──▶ samples ──▶ figure: values, aims, met or missed
 //	                                                             └─▶ table, and JSON with machine details
 //
-// Rounds are interleaved. Each round measures every configuration once and starts with a different one, so
-// that background load affects them all equally. A reported ratio is the median of the per-round ratios.
-// Percentiles are computed over the samples of all rounds.
+// A benchmark (a "part") compares its configurations ("contenders") in interleaved rounds. Each round measures
+// every configuration once and starts with a different one, so that background load affects them all equally. A
+// ratio between two configurations is the median of the per-round ratios.
 //
 // The -parts flag selects from these benchmarks:
 //
@@ -25,7 +25,7 @@
 //	vanish      failover time after the primary's host is partitioned (needs root)
 //	kill        failover time after SIGKILL of the primary's lsnode, with its guard alive
 //	switchover  gap between successful writes during a switchover
-//	two         failover, syncs and S3 requests with two hosts and a voting archive
+//	two         failover, syncs and S3 requests with two hosts and the archive as third voter
 //	seed        time to seed a new node, against copying the file over one TLS connection
 //	repair      time to repair 1% of the pages, against reading both files once
 //	restore     restore from a real S3 server, against litestream restore
@@ -36,12 +36,13 @@
 //	databases, followers, sizes  lag and CPU as each of these grows
 //
 // A benchmark that cannot run, for example without root for network namespaces or because lsnode lacks a
-// command, is listed as skipped with the reason. The -quick flag is a smoke test whose results are
-// meaningless. The -long flag adds 5,000 databases and 4 GB.
+// command, is listed as skipped with the reason. The -quick flag is a smoke test whose results are meaningless.
+// The -long flag adds measurements with 5,000 databases and uses 4 GB for large databases.
 //
-// Idle requests are counted before any load is applied. Commits trigger archive compactions 30 seconds,
-// five minutes and an hour later, and those are a one-time cost of the commits, not of idling.
+// The "requests" benchmark counts idle requests before it applies any load. Commits trigger archive compactions
+// 30 seconds, five minutes and an hour later, and those are a one-time cost of the commits, not of idling.
 //
-// The comparison with rqlite is skipped unless -rqlited names a binary. Litestream and the S3 server are
-// built from the modules under tools/. Timings are measured here and never asserted in tests.
+// The comparison with rqlite is skipped unless -rqlited names a binary. By default, Litestream and the S3
+// server are built from the modules under tools/. A missed target is reported, but does not make the command
+// fail.
 package main

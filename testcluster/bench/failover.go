@@ -71,8 +71,8 @@ func (g *group) ready(ctx context.Context) (*testcluster.Node, error) {
 	return primary, waitReport(ctx, g.banks[primary], func(r app.Report) bool { return r.First != 0 && r.Count > count+100 })
 }
 
-// verify stops the writers and checks that each of their successful commits is in the database or in
-// quarantine.
+// verify stops the writers and checks that none of their successful commits has disappeared. Each must be in
+// the database or in a node's quarantine directory, which holds the commits that a failover left behind.
 func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 	var records []string
 	for n, bank := range g.banks {
@@ -86,8 +86,9 @@ func (g *group) verify(ctx context.Context) (testcluster.Verdict, error) {
 
 const runTimeout = time.Minute
 
-// kill measures failover time by repeatedly killing lsnode on the primary. The application and lsnode's guard
-// process survive. The guard makes the database read-only and notifies the other nodes.
+// kill measures failover time by repeatedly killing lsnode on the primary. The application survives, and so
+// does the guard (lsnode's watchdog process). The guard makes the database read-only and notifies the other
+// nodes.
 func (b *bench) kill(ctx context.Context) error {
 	return b.failovers(ctx, failure{
 		name: "first commit elsewhere after SIGKILL of the primary's lsnode",
@@ -112,7 +113,8 @@ func (b *bench) vanish(ctx context.Context) error {
 	})
 }
 
-// failure is a fault to inject into the primary (do), and the recovery from it (undo).
+// failure describes a fault that a benchmark injects into the primary. The do function injects the fault, and
+// the undo function repairs it.
 type failure struct {
 	name      string
 	namespace bool // run each node in its own network namespace
@@ -121,8 +123,8 @@ type failure struct {
 }
 
 func (b *bench) failovers(ctx context.Context, f failure) error {
-	// Pin the timeouts with --timing. Otherwise lsnode would lengthen them after the first failure and skew
-	// later runs.
+	// Pin the lease and election timeouts with --timing. Otherwise lsnode may lengthen them in response to a
+	// failure, which would skew later runs.
 	g, err := b.group(ctx, testcluster.Options{Namespace: f.namespace, Args: []string{"--timing", "lan"}}, "cluster")
 	if err != nil {
 		return err
@@ -170,7 +172,8 @@ func (f failure) once(ctx context.Context, g *group) (int64, error) {
 	return first - failed, nil
 }
 
-// switchover measures how long no commit succeeds during a switchover, over b.Handovers switchovers.
+// switchover measures the gap between the last commit on the old primary and the first commit on the new one.
+// It performs b.Handovers switchovers.
 func (b *bench) switchover(ctx context.Context) error {
 	g, err := b.group(ctx, testcluster.Options{}, "cluster")
 	if err != nil {

@@ -81,7 +81,7 @@ func (l httpLoad) format(body string) []byte {
 type loadConn struct {
 	net.Conn
 	in   *bufio.Reader
-	body bytes.Buffer // the latest response
+	body bytes.Buffer // body of the latest response
 	want []byte
 }
 

@@ -35,7 +35,8 @@ func (b *bench) idle(ctx context.Context) error {
 	return b.idleLitestream(ctx, counts[0])
 }
 
-// createDatabases creates n small bank databases in dir. The first is named [testcluster.DatabaseName].
+// createDatabases creates n small databases for the "bank" test application in dir. The first is named
+// [testcluster.DatabaseName].
 func (b *bench) createDatabases(dir string, n int) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make databases: %w", err)
@@ -102,7 +103,7 @@ func served(s testcluster.Status) (n int) {
 	return n
 }
 
-// processes returns the PIDs of a node's guard and lsnode processes.
+// processes returns the PIDs of a node's lsnode process and of its guard (the watchdog process beside lsnode).
 func processes(n *testcluster.Node) []int { return append(n.Guards(), n.PID()) }
 
 func (b *bench) idleNode(ctx context.Context, databases int) error {

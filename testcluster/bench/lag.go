@@ -82,7 +82,7 @@ type lagConfig struct {
 	from, to string
 	rate     int
 	sync     string
-	pause    time.Duration // the watcher's poll interval
+	pause    time.Duration // poll interval of the process that reads the replica
 }
 
 func (b *bench) lagOnce(ctx context.Context, l lagConfig) ([]int64, error) {
@@ -101,7 +101,8 @@ func (b *bench) lagOnce(ctx context.Context, l lagConfig) ([]int64, error) {
 	return collectLags(ctx, watch, done)
 }
 
-// collectLags waits until the watcher has seen every committed row, stops it, and returns the lags.
+// collectLags waits until the "watch" application, which reads a replica, has seen every committed row. It then
+// stops the application and returns each row's replication lag in nanoseconds.
 func collectLags(ctx context.Context, watch *app.Child, done app.Report) ([]int64, error) {
 	if err := waitReport(ctx, watch, func(r app.Report) bool { return r.Seq >= done.Seq }); err != nil {
 		return nil, err
@@ -113,8 +114,8 @@ func collectLags(ctx context.Context, watch *app.Child, done app.Report) ([]int6
 	return lags(done, seen)
 }
 
-// lags returns, for each row, the nanoseconds from its commit until the watcher first saw it. A row seen
-// before its COMMIT returned has a lag of zero.
+// lags compares the reports of a writer and of a reader on a replica. For each row, it returns the nanoseconds
+// from the commit until the reader first saw the row. A row seen before its COMMIT returned has a lag of zero.
 func lags(committed, seen app.Report) ([]int64, error) {
 	n := len(committed.Values)
 	if seen.Seq != committed.Seq || len(seen.Values) < n {

@@ -14,9 +14,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// build returns the path of an external binary, such as Litestream. If the user passed a path (the argument
-// "given"), build returns it as an absolute path. Otherwise it compiles pkg in the directory "module", once
-// per run.
+// build returns the path of an external binary, such as Litestream. If the user specified a binary on the
+// command line, build returns its absolute path. Otherwise it compiles the package pkg in the module's
+// directory, and reuses the binary for later calls.
 func (b *bench) build(ctx context.Context, given, module, pkg string) (string, error) {
 	if given != "" {
 		return filepath.Abs(given)
@@ -84,8 +84,8 @@ func (s *server) stop() {
 	s.cmd.Wait()         //nolint:errcheck // it was killed
 }
 
-// until polls cond until it returns true, for at most two minutes. On timeout or cancellation, the error
-// includes the end of the server's log.
+// until polls the cond callback until it returns true, for at most two minutes. On timeout or cancellation, the
+// error includes the end of the server's log.
 func (s *server) until(ctx context.Context, what string, cond func() bool) error {
 	for limit := time.Now().Add(2 * time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
 		if ctx.Err() != nil || time.Now().After(limit) {

@@ -43,10 +43,12 @@ func dispatch(ctx context.Context) error {
 
 // settings holds the command-line flags.
 type settings struct {
-	Parts      string        `json:"parts"`
-	Rounds     int           `json:"rounds"`
-	Runs       int           `json:"runs"`      // number of runs for each kind of failover
-	Handovers  int           `json:"handovers"` // number of switchovers
+	Parts  string `json:"parts"`
+	Rounds int    `json:"rounds"`
+	// Runs is the number of failovers measured for each kind of failure. The "many" benchmark uses at most
+	// five.
+	Runs       int           `json:"runs"`
+	Handovers  int           `json:"handovers"` // number of switchovers in the "switchover" benchmark
 	Time       time.Duration `json:"time"`      // duration of one measurement; some benchmarks scale it
 	Span       time.Duration `json:"span"`      // how long S3 requests are counted, both idle and under load
 	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB

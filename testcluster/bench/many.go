@@ -13,8 +13,9 @@ import (
 // manyRuns is the maximum number of failovers, and of switchovers, measured for each number of databases.
 const manyRuns = 5
 
-// failoverMany measures failovers and switchovers in clusters with 100 and 1,000 databases. It reports the
-// time until the first database is written on the new primary, and the time until all are.
+// failoverMany measures failovers and switchovers in clusters with 100 and 1,000 databases. It reports the time
+// until the new primary has accepted a commit to the first database, and the time until it has accepted one to
+// every database.
 func (b *bench) failoverMany(ctx context.Context) error {
 	for _, n := range []int{100, 1000} {
 		if n > b.Databases {
@@ -80,9 +81,10 @@ func (b *bench) settledMany(ctx context.Context, c *testcluster.Cluster, databas
 	return c.WaitPrimary(ctx)
 }
 
-// timeTakeover calls change to replace the primary, and returns the nanoseconds until the first and the
-// last database were written on the new primary. Beforehand, it starts a writer on every other node, which
-// tries to commit once to each database.
+// timeTakeover measures how quickly a new primary accepts writes to many databases. It starts a writer on every
+// node except the old primary. Each writer commits once to each database, retrying while the database is
+// read-only. timeTakeover then calls the change callback to replace the primary. It returns the nanoseconds
+// from that call until the first and the last commit.
 func (b *bench) timeTakeover(ctx context.Context, c *testcluster.Cluster, old *testcluster.Node, databases int,
 	change func(*testcluster.Node) error) (first, last int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*runTimeout)

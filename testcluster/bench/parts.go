@@ -113,8 +113,9 @@ func (b *bench) fill(path string, bytes int64) error {
 	return err
 }
 
-// rounds calls measure for each of n configurations in each of b.Rounds rounds. The order rotates between
-// rounds, so that background load affects all configurations equally.
+// rounds repeats a comparison of n configurations b.Rounds times. Each round calls the measure callback once
+// per configuration. The order rotates between rounds, so that background load affects all configurations
+// equally.
 func (b *bench) rounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(b.Rounds, n, measure)
 }
@@ -122,14 +123,15 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 // shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
 const shortRoundsFactor = 4
 
-// shortRounds is like [bench.rounds] but runs shortRoundsFactor times as many rounds. Use it to measure
-// differences of a few percent. The machine's speed fluctuates by more than a few percent, so small
-// differences show only over many rounds.
+// shortRounds measures n configurations in shortRoundsFactor times the usual number of rounds. Use it to detect
+// differences of a few percent. The machine's speed fluctuates by more than that, so small differences show
+// only over many rounds.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)
 }
 
-// manyRounds is like rounds but with an explicit number of rounds.
+// manyRounds repeats a comparison of n configurations for the given number of rounds. Each round calls the
+// measure callback once per configuration, and the order rotates between rounds. It stops at the first error.
 func (b *bench) manyRounds(rounds, n int, measure func(round, i int) error) error {
 	for round := range rounds {
 		for i := range n {

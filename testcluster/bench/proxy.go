@@ -15,7 +15,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// nginxConfig serves a 2 kB page for every method. Its arguments are the directory, the address and the page.
+// nginxConfig configures nginx to answer every request with the same page. Its format arguments are nginx's
+// working directory, the listen address and the page's text.
 const nginxConfig = `daemon off;
 master_process off;
 pid %[1]s/nginx.pid;
@@ -35,7 +36,8 @@ http {
 }
 `
 
-// caddyConfig is a plain reverse proxy. Its arguments are its own address and the application's.
+// caddyConfig configures Caddy as a plain reverse proxy. Its format arguments are Caddy's listen address and
+// the application's address.
 const caddyConfig = `{
 	admin off
 	auto_https off
@@ -46,7 +48,7 @@ http://%s {
 }
 `
 
-// wrkPost makes wrk send a small form.
+// wrkPost is a Lua script that makes the load generator wrk POST a small form.
 const wrkPost = `wrk.method = "POST"
 wrk.body = "name=value"
 wrk.headers["Content-Type"] = "application/x-www-form-urlencoded"
@@ -110,7 +112,8 @@ func (b *bench) proxy(ctx context.Context) error {
 	return b.proxyRates(ctx, "http://"+proxies[1], "http://"+caddy)
 }
 
-// proxyRates measures both proxies in alternating rounds.
+// proxyRates measures requests per second in interleaved rounds: GETs and POSTs through a follower's proxy, and
+// GETs through Caddy.
 func (b *bench) proxyRates(ctx context.Context, follower, caddy string) error {
 	loads := [][]string{{follower}, {"-s", b.partPath("post.lua"), follower}, {caddy}}
 	rates := make([][]float64, len(loads))
@@ -132,7 +135,8 @@ func (b *bench) proxyRates(ctx context.Context, follower, caddy string) error {
 
 var wrkRate = regexp.MustCompile(`Requests/sec: +([\d.]+)`)
 
-// wrk returns the requests per second that wrk achieves with 16 connections. It fails if any request does.
+// wrk runs the HTTP load generator wrk with 16 connections and returns the requests per second. It returns an
+// error if any request fails.
 func (b *bench) wrk(ctx context.Context, args ...string) (float64, error) {
 	seconds := strconv.Itoa(max(1, int(b.Time.Seconds())))
 	out, err := exec.CommandContext(ctx, "wrk", append([]string{"-t1", "-c16", "-d" + seconds}, args...)...).CombinedOutput()

@@ -12,7 +12,9 @@ import (
 type contender struct {
 	name string
 	db   string
-	aims []aim // Targets for the ratio of this configuration's result to the first configuration's.
+	// aims holds the targets for a ratio: this configuration's result divided by that of the comparison's first
+	// configuration.
+	aims []aim
 }
 
 // rate measures commits per second at full speed with bare SQLite, with several lsnode configurations, and
@@ -121,8 +123,8 @@ func (b *bench) latency(ctx context.Context) error {
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64
-	// In total, each configuration runs three times as long as in other benchmarks, because the 99.99th
-	// percentile needs 10,000 commits.
+	// Measure each configuration for three times the usual total duration (-rounds × -time), because the
+	// 99.99th percentile needs at least 10,000 commits.
 	err := b.shortRounds(len(all), func(round, i int) error {
 		r, err := b.runApp("insert", "--db", all[i].db, "--rate", "1000", "--for", (3 * b.Time / shortRoundsFactor).String())
 		if err != nil {
@@ -156,8 +158,9 @@ func (b *bench) paced(all []contender) error {
 func (b *bench) saturated(dbs []string) error {
 	var worst, total [2][]float64
 	busy := 0.0
-	// SQLite's busy handler repeatedly sleeps for up to 100 ms, so the longest wait varies fourfold between
-	// rounds. Run more rounds to compensate.
+	// A writer that waits for SQLite's write lock sleeps for up to 100 ms between attempts, and other writers
+	// can take the lock in the meantime. The duration of the slowest commit therefore depends on luck, and
+	// varies fourfold between rounds. Run more rounds to compensate.
 	rounds := 4 * b.Rounds
 	err := b.manyRounds(rounds, len(dbs), func(round, i int) error {
 		w, err := b.writers(dbs[i])

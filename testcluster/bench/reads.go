@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// readRows is how many rows the readers choose from.
+// readRows is the number of rows that the "reads" benchmark loads into each database for its readers to query.
 const readRows = 20_000
 
 // reads measures a full-speed reader on a follower while the primary commits 1,000 times per second. The

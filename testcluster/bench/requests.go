@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// requestsRate is the commit rate, per second, at which S3 requests are counted.
+// requestsRate is the number of commits per second while S3 requests are counted under load.
 const requestsRate = 100
 
-// quietFor is how long an archiver must send no writes to count as idle. It is several times the one-second
-// upload interval of lsnode and Litestream.
+// quietFor is how long lsnode or Litestream must send no write request to S3 to count as idle. It is several
+// times their upload interval of one second.
 const quietFor = 5 * time.Second
 
 // archivedDB is a database that is archived to the S3 server through a proxy that counts requests.
@@ -75,7 +75,8 @@ func litestreamURL(endpoint string) string {
 	return "s3://" + s3server.Bucket + "/litestream?forcePathStyle=true&region=us-east-1&endpoint=" + endpoint
 }
 
-// countRequests counts requests while the databases are idle, and then under load.
+// countRequests counts the S3 requests of lsnode and Litestream while their databases are idle, and then under
+// load.
 func (b *bench) countRequests(ctx context.Context, all [2]archivedDB) error {
 	logf("requests: %s without a commit", b.Span)
 	for _, a := range all {
@@ -153,8 +154,8 @@ func writes(counts map[string]s3server.Count) s3server.Count {
 	return s3server.Count{Requests: put.Requests + post.Requests, In: put.In + post.In}
 }
 
-// waitQuiet waits until the archiver has made at least minWrites write requests and has then made none for
-// the duration quietFor. It gives up after two minutes.
+// waitQuiet waits until the uploads to S3 have stopped: the proxy has counted at least minWrites write
+// requests, and no new one for the duration quietFor. It gives up after two minutes.
 func (a archivedDB) waitQuiet(ctx context.Context, minWrites int64) error {
 	last, since := int64(-1), time.Now()
 	for limit := time.Now().Add(2 * time.Minute); ; {

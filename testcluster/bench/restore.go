@@ -22,8 +22,8 @@ import (
 var awsEnv = append(s3server.Env(), "AWS_CA_BUNDLE=",
 	"LITESTREAM_ACCESS_KEY_ID="+s3server.AccessKey, "LITESTREAM_SECRET_ACCESS_KEY="+s3server.SecretKey)
 
-// restore times `lsnode restore` and `litestream restore`. Each restores its own archive, a snapshot plus
-// later segments, from a real S3 server.
+// restore times `lsnode restore` and `litestream restore`. Each tool restores its own archive from a real S3
+// server. An archive holds a snapshot and the commits made after it.
 func (b *bench) restore(ctx context.Context) error {
 	if why := b.lacks("restore", "-o"); why != "" {
 		return &skipError{why}
@@ -154,7 +154,8 @@ func (b *bench) archive(ctx context.Context, c *testcluster.Cluster) error {
 	return err
 }
 
-// commitTail commits for a few seconds, so that a restore has segments to apply after the snapshot.
+// commitTail commits rows for a few seconds, so that a restore has later commits to apply on top of the
+// archived snapshot.
 func (b *bench) commitTail(db string) error {
 	_, err := b.runApp("insert", "--db", db, "--rate", "200", "--for", (2 * b.Time).String())
 	return err

@@ -121,7 +121,8 @@ func median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// ratios returns of[i]/by[i] for each round, skipping rounds with a missing value or a zero divisor.
+// ratios divides each element of the first slice by the corresponding element of the second. It skips zero
+// divisors, and elements that have no counterpart.
 func ratios(of, by []float64) []float64 {
 	var out []float64
 	for i := range min(len(of), len(by)) {
@@ -141,8 +142,8 @@ func each[T any](all []T, f func(T) float64) []float64 {
 	return out
 }
 
-// ratioFigure returns a benchmark result with the median, minimum and maximum of the per-round ratios
-// of[i]/by[i].
+// ratioFigure divides each round's value in the first slice by the same round's value in the second. It returns
+// a benchmark result with the median, minimum and maximum of these ratios.
 func ratioFigure(name string, of, by []float64, aims ...aim) figure {
 	r := ratios(of, by)
 	if len(r) == 0 {

@@ -31,7 +31,8 @@ func (b *bench) startRqlite(ctx context.Context) (*rqlite, error) {
 			return nil, err
 		}
 		r.nodes = append(r.nodes, s)
-		// Wait until each node is ready before starting the next, which joins the first.
+		// Wait until this node is ready before starting the next one. Later nodes join the cluster through the
+		// first node.
 		err = s.until(ctx, "a node of rqlite", func() bool {
 			_, ok := readResponse(http.Get("http://" + addresses[i] + "/readyz"))
 			return ok

@@ -27,7 +27,8 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 	}
 	primary := processes(c.Nodes[0])
 	before, others, begun := readUsage(primary...), readUsage(pids...), time.Now()
-	// Poll only once per millisecond, so that polling does not outweigh the work being measured.
+	// The reader that measures lag pauses for a millisecond between polls, so that its polling does not
+	// outweigh the work being measured.
 	l.lags, err = b.lagOn(ctx, c, rate, on, time.Millisecond)
 	took := time.Since(begun)
 	after := readUsage(primary...)
@@ -36,8 +37,9 @@ func (b *bench) underLoad(ctx context.Context, c *testcluster.Cluster, rate int,
 	return l, err
 }
 
-// lagOn measures replication lag on the nodes whose indexes are listed in the argument "on", one after
-// another. It returns all samples, in nanoseconds.
+// lagOn measures replication lag on several nodes, one after another, while the first node commits at the given
+// rate. The []int argument holds the indexes of the nodes to measure. lagOn returns all samples, in
+// nanoseconds.
 func (b *bench) lagOn(ctx context.Context, c *testcluster.Cluster, rate int, on []int,
 	pause time.Duration) (all []int64, err error) {
 	for _, i := range on {
@@ -62,7 +64,7 @@ func (b *bench) addLoadResults(name string, all []loadResult, aims ...aim) {
 	b.add(medianFigure(name+": memory of the primary", "MB", each(all, func(l loadResult) float64 { return l.memory })))
 }
 
-// busyDatabases is the maximum number of databases that receive background writes.
+// busyDatabases is the maximum number of databases that receive background writes in the "databases" benchmark.
 const busyDatabases = 10
 
 // growDatabases measures the lag of one database at 50 commits per second as the total number of databases
@@ -110,8 +112,8 @@ func (b *bench) withDatabases(ctx context.Context, n int) error {
 	return nil
 }
 
-// growFollowers measures lag at 100 commits per second as the number of followers grows. All followers must
-// keep streaming.
+// growFollowers measures replication lag at 100 commits per second as the number of followers grows. It fails
+// if a follower is not streaming from the primary after the measurements.
 func (b *bench) growFollowers(ctx context.Context) error {
 	perFollower := map[int]float64{}
 	for _, n := range []int{1, 4, 16, 50} {

@@ -21,8 +21,9 @@ import (
 // remoteReaders is the number of remote clients that read while the application writes.
 const remoteReaders = 16
 
-// sql compares writes sent to a follower with writes sent to the primary, measures how much remote readers
-// slow down the primary's application, and compares read and write rates with rqlite's.
+// sql benchmarks SQL over HTTP. It compares the latency of writes sent to a follower and to the primary. It
+// also measures how much remote readers slow down an application on the primary, and compares read and write
+// rates with rqlite's.
 func (b *bench) sql(ctx context.Context) error {
 	if why := b.lacks("sql", "--csv"); why != "" {
 		return &skipError{why}
@@ -49,7 +50,8 @@ func (b *bench) sql(ctx context.Context) error {
 	return b.sqlRates(ctx, lsnodeSystem(c, token))
 }
 
-// sqlWrites compares the latency of quorum-durable writes sent to the primary and to a follower.
+// sqlWrites compares the latency of writes sent to the primary and to a follower. Each write returns once it is
+// durable on a quorum.
 func (b *bench) sqlWrites(ctx context.Context, primary, follower *api.Client) error {
 	var p50 [2][]float64
 	err := b.rounds(2, func(_, i int) error {

@@ -10,8 +10,8 @@ import (
 
 const (
 	sqlConnections = 16
-	pointRows      = 1000 // rows in the table that point reads query
-	largeSchema    = 40   // tables in the large schema, each with one index
+	pointRows      = 1000 // rows in the table that the benchmark reads by primary key
+	largeSchema    = 40   // extra tables in the large schema, each with one index
 )
 
 // sqlSystem is a cluster of three nodes that serves SQL over HTTP.
@@ -78,14 +78,16 @@ func (s sqlSystem) pointReads() httpLoad {
 	return load
 }
 
-// inserts returns a load that inserts one row per request. Both systems respond once it is durable on a quorum.
+// inserts returns a load that inserts one row per request. Both lsnode and rqlite respond once the row is
+// durable on a quorum.
 func (s sqlSystem) inserts() httpLoad {
 	load := s.write
 	load.want, load.bodies = "last_insert", []string{s.body("INSERT INTO inserted(n) VALUES(?)", 1)}
 	return load
 }
 
-// awaitReadable waits until the follower has applied the rows that point reads query.
+// awaitReadable waits up to 30 seconds until the benchmark's rows have been replicated to the follower. It
+// retries a query for the first row until the query succeeds.
 func (s sqlSystem) awaitReadable(ctx context.Context) (err error) {
 	load := s.pointReads()
 	load.bodies = load.bodies[:1]
@@ -144,8 +146,8 @@ func (b *bench) sqlRates(ctx context.Context, lsnode sqlSystem) error {
 	return nil
 }
 
-// compareRates measures one load on each system in alternating rounds. target is the lowest acceptable ratio of
-// the first system's rate to the second's.
+// compareRates measures the request rate of each system under the same load, in alternating rounds. The target
+// argument is the lowest acceptable ratio of the first system's rate to the second's.
 func (b *bench) compareRates(ctx context.Context, name string, systems []sqlSystem, load func(sqlSystem) httpLoad,
 	target float64) error {
 	rates := make([][]float64, len(systems))

@@ -22,9 +22,9 @@ const (
 	viaRqlite
 )
 
-// syncs measures commits that are durable on a majority of three nodes on this machine, with 1, 4 and 16 clients.
-// A client of lsnode either commits and then requests a sync over HTTP, or has loaded lsnode.so, which syncs each
-// commit. If -rqlited is set, rqlite's writes are measured too.
+// syncs measures the rate and latency of commits that are durable on a majority of three local nodes, with 1, 4
+// and 16 clients. A client waits for the majority in one of two ways: with an HTTP request after each commit,
+// or by loading the extension lsnode.so. If -rqlited is set, rqlite's writes are measured too.
 func (b *bench) syncs(ctx context.Context) error {
 	c, err := b.startCluster(ctx, "cluster", testcluster.Options{Args: []string{"--extension"}})
 	if err != nil {

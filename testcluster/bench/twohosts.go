@@ -14,15 +14,16 @@ import (
 // storeLatencies are the object store latencies at which two-host clusters are measured.
 var storeLatencies = []time.Duration{20 * time.Millisecond, 100 * time.Millisecond, 500 * time.Millisecond}
 
-// pair is a cluster of two hosts whose archive acts as the third voter. The hosts reach the archive through
-// proxy.
+// pair is a cluster of two hosts whose archive (an S3 bucket) acts as the third voter. The hosts reach the
+// archive through a proxy that adds latency and counts requests.
 type pair struct {
 	*group
 	proxy *s3server.Proxy
 }
 
-// two measures a two-host cluster with a voting archive: failover time and sync rate at each store latency,
-// and the number of requests to the store.
+// two benchmarks a cluster of two hosts whose archive (an S3 bucket) acts as the third voter. At several S3
+// latencies, it measures the failover time and the rate of durable commits while one host is down. It also
+// counts the requests to S3.
 func (b *bench) two(ctx context.Context) error {
 	if why := b.lacks("run", "--archive-votes"); why != "" {
 		return &skipError{why}
@@ -100,7 +101,8 @@ func (b *bench) twoWith(ctx context.Context, endpoint string, latency time.Durat
 	return b.countStore(ctx, p, "one host left")
 }
 
-// pair starts two hosts whose voting archive is behind a proxy with the given latency.
+// pair starts a cluster of two hosts whose archive (an S3 bucket) acts as the third voter. The hosts reach the
+// archive through a proxy that adds the given latency.
 func (b *bench) pair(ctx context.Context, endpoint string, latency time.Duration) (*pair, error) {
 	proxy, err := s3server.StartProxy(endpoint, 1, nil)
 	if err != nil {
@@ -136,9 +138,9 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// waitSyncable retries "lsnode sync" on n for up to a minute, until it succeeds. A sync can fail when the
-// quorum consists of n and a slow object store: n's lease may expire before the store has recorded it, and n
-// must then be elected again.
+// waitSyncable retries "lsnode sync" on n for up to a minute, until the command succeeds. The command can fail
+// after the other host goes down, when n needs the archive's vote for a quorum. If the archive's object store
+// is slow, n's lease may expire before n has renewed it there. Then n must be elected again.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
@@ -149,7 +151,8 @@ func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	}
 }
 
-// singleHostSyncs measures the sync rate when the quorum consists of one host and the store.
+// singleHostSyncs measures the rate of durable commits in a two-host cluster while one host is down. The
+// remaining host forms a quorum with the archive, an object store that acts as the third voter.
 func (b *bench) singleHostSyncs(n *testcluster.Node, latency time.Duration) error {
 	for _, clients := range []int{1, 16} {
 		var rates []float64
@@ -193,7 +196,9 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 				return err
 			}
 		}
-		select { // Wait first, so that the count excludes the archive compaction that runs 30 s after an upload.
+		// Wait before counting. The archive is compacted 30 s after earlier commits were uploaded, and those
+		// requests must not be counted.
+		select {
 		case <-time.After(min(b.Span, 40*time.Second)):
 		case <-ctx.Done():
 			return ctx.Err()
