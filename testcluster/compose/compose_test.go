@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/mattn/go-sqlite3" // reads what was restored
+	_ "github.com/mattn/go-sqlite3" // driver for reading the restored database and the primary's
 
 	"github.com/lsnode/lsnode/node/api"
 )
@@ -41,7 +41,7 @@ func TestCompose(t *testing.T) {
 	p.waitHealthy("n1", "n2", "n3", "app1", "app2", "app3")
 	logStep("three nodes are up and healthy")
 
-	p.addNote("app3", "first") // any application forwards the write to the primary
+	p.addNote("app3", "first") // the application forwards the write if its node is not primary
 	p.waitForNote("first", "app1", "app2", "app3")
 	logStep("written on one node, read on all")
 
@@ -123,7 +123,7 @@ func (p *project) restore() {
 	}
 }
 
-// rows checks the integrity of the database at path and returns all its notes.
+// rows checks the integrity of the database at path and returns all rows of its "notes" table.
 func rows(t *testing.T, path string) (all []string) {
 	t.Helper()
 	db, err := sql.Open("sqlite3", "file:"+path)
@@ -246,7 +246,8 @@ func (p *project) waitHealthy(services ...string) {
 	})
 }
 
-// addNote posts a note to an application. It retries, because no node accepts writes during a failover.
+// addNote posts a note to a demo application, which stores it in the database. It retries, because no node
+// accepts writes during a failover.
 func (p *project) addNote(app, text string) {
 	p.t.Helper()
 	client := &http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}

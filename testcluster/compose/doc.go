@@ -1,10 +1,10 @@
-// Package compose tests the container images and docker-compose.yml. It runs the unmodified Compose file on
-// a real Docker engine, kills and partitions containers, and restores from the archive in the S3 container.
+// Package compose tests the container images and docker-compose.yml. It runs the unmodified Compose file on a
+// real Docker engine, kills and partitions containers, and restores from the archive in the S3 container.
 //
-// No image is pulled. The Dockerfile's compile stages are replaced with binaries built on this machine, and
-// its other stages are used as they are. By default the test reuses the dynamically linked binaries that
-// other tests build, on a base image with this machine's C library. With LSNODE_LONG=1 it builds static
-// binaries with deploy/build-static.sh and uses the scratch image.
+// No image is pulled. The Dockerfile's compile stages are replaced with binaries built on this machine, and its
+// other stages are used as they are. By default the test reuses the dynamically linked binaries that other
+// tests build, on a base image with this machine's C library. With LSNODE_LONG=1 it builds static binaries with
+// deploy/build-static.sh and uses the scratch image.
 //
-// The test is skipped if the user has no access to a Docker engine.
+// The test is skipped with -short, or if Docker or Docker Compose is unavailable.
 package compose

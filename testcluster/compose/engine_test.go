@@ -60,8 +60,8 @@ type project struct {
 	containers map[string]string // cached container IDs, by service
 }
 
-// newProject configures a project with the given images and free ports. Everything it starts is removed
-// when the test ends.
+// newProject configures a Compose project with the given images and free ports. The project's containers,
+// networks and volumes are removed when the test ends.
 func newProject(t *testing.T, ctx context.Context, i images) *project {
 	t.Helper()
 	p := &project{t: t, ctx: ctx, name: fmt.Sprintf("lsnodetest%d", os.Getpid()), tool: composeTool(ctx), ports: map[string]int{}, containers: map[string]string{}}
@@ -113,8 +113,8 @@ func (p *project) docker(args ...string) string {
 	return out
 }
 
-// container returns the ID of a service's container, which stays the same when it is killed and restarted.
-// It queries docker directly, because the Compose tool takes ten times as long to start.
+// container returns the ID of a service's container. The ID stays the same when the container is killed and
+// restarted. The method queries docker directly, because the Compose tool is much slower to start.
 func (p *project) container(service string) string {
 	p.t.Helper()
 	if p.containers[service] == "" {

@@ -15,12 +15,14 @@ import (
 
 // Options configures the demo.
 type Options struct {
-	Binary   string    // path of the lsnode binary; required
-	Out      io.Writer // receives the demo's output; required
-	Terminal bool      // Out is a terminal: show a live table instead of plain lines
-	Keep     bool      // keep the files even after success
-	Two      bool      // use two hosts and a voting archive instead of three nodes
-	Dir      string    // directory to create for the files; if empty, a temporary one
+	Binary string    // path of the lsnode binary; required
+	Out    io.Writer // receives the demo's output; required
+	// Terminal is true if Out is a terminal. The demo then shows a live table instead of plain lines.
+	Terminal bool
+	Keep     bool // keep the files even after success
+	// Two runs the demo with two hosts and the archive as the third voter, instead of three nodes.
+	Two bool
+	Dir string // directory to create for the files; if empty, a temporary one
 }
 
 // demoTimeout stops a demo that hangs. A run normally takes just under a minute, and longer on a busy
@@ -37,8 +39,8 @@ func App(args []string) error {
 	return nil
 }
 
-// Run runs the demo and returns once all its processes have exited. The error describes the step or check
-// that failed. The files are kept if o.Keep is set or the demo fails.
+// Run runs the demo and returns once all its processes have exited. It returns an error if a step or check
+// fails, or if the demo is interrupted or times out. The files are kept after an error or if o.Keep is set.
 func Run(ctx context.Context, o Options) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()

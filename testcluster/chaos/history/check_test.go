@@ -25,8 +25,8 @@ func synced(c Commit) Commit {
 	return c
 }
 
-// observations returns a value for [Reads.Looks] with one read for each sequence number in seen. The reads
-// are 10 ms apart and start at the given time.
+// observations returns a value for [Reads.Looks] with one read for each of the given sequence numbers. The
+// reads are 10 ms apart and start at the given time.
 func observations(from int64, seen ...int64) (all [][2]int64) {
 	for i, seq := range seen {
 		all = append(all, [2]int64{from + int64(i)*10*ms, seq})

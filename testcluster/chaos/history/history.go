@@ -21,8 +21,10 @@ type Run struct {
 	Fault     string   `json:"fault"`
 	Nodes     []string `json:"nodes"`
 	Databases []string `json:"databases"`
-	Archived  bool     `json:"archived,omitempty"` // the databases are restored from an archive at the end
-	// Other programs may have kept the machine busy, so readers are allowed longer stalls.
+	// Archived is true if the run has an archive, from which the databases are restored at the end.
+	Archived bool `json:"archived,omitempty"`
+	// Crowded is true if other programs may have kept the machine busy. The checker then allows readers to
+	// stall for longer.
 	Crowded bool      `json:"crowded,omitempty"`
 	Began   time.Time `json:"began"`
 }
@@ -36,37 +38,42 @@ type Fault struct {
 	At      int64  `json:"at"`
 }
 
-// Exception is a period in which some checks do not apply to a node, because lsnode cannot keep its
-// guarantees under the injected fault. For example, nothing can block writes while both lsnode and its
-// guard are dead.
+// Exception is a period in which some checks do not apply to a node, because lsnode cannot keep its guarantees
+// under the injected fault. For example, nothing can block writes while both lsnode and its guard (a watchdog
+// process) are dead.
 type Exception struct {
-	Node   string `json:"node"`
-	From   int64  `json:"from"`
-	Until  int64  `json:"until"`
-	Writes bool   `json:"writes,omitempty"` // The node may accept writes although it is not primary.
-	Reads  bool   `json:"reads,omitempty"`  // The replica may be missing, stall, or revert to an older state.
-	Why    string `json:"why"`
+	Node  string `json:"node"`
+	From  int64  `json:"from"`
+	Until int64  `json:"until"`
+	// Writes is true if the node is allowed to accept writes in this period although it is not primary.
+	Writes bool `json:"writes,omitempty"`
+	// Reads is true if the checker ignores the node's reads in this period. The injected fault may cause the
+	// replica to be missing, stall, or revert to an older state.
+	Reads bool   `json:"reads,omitempty"`
+	Why   string `json:"why"`
 }
 
-// Displacement is a period in which a node's database file was missing or replaced by another file. Commits
-// made on that node in this period may be lost without being quarantined, unless their sync was
-// acknowledged.
+// Displacement is a period in which a fault had removed a node's database file or replaced it with another
+// file. The checker tolerates the complete loss of commits made on that node in this period. A commit that
+// lsnode confirmed as durable on a majority (synced) must still survive.
 type Displacement struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed is the time at which creation of the replacement file began. It is set only if that file may have
-	// been combined with another file's WAL. Commits made to the replacement since this time may then be lost
-	// too.
+	// Mixed extends the period backward for commits to a file that the test prepared and then put in the
+	// database's place. It is the time at which the preparation began. It is set only if SQLite may have
+	// combined that file with another file's WAL, which can destroy those commits.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// Epoch records that a node's replica entered an epoch between the times After and By.
+// Epoch records an event that can revert a node's replica to an older state. The event happened between the
+// times After and By. There are two kinds:
+//   - If Kept is false, the replica entered a new epoch.
+//   - If Kept is true, the node quarantined commits, that is, saved commits that the cluster has discarded.
 //
-// If Kept is set, the record instead means that the node quarantined commits in that period. That can happen
-// without an epoch change, if the node wins an election but is deposed before it opens the database for
-// writes.
+// A node can quarantine commits without an epoch change, if it wins an election but is deposed before it opens
+// the database for writes.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -83,8 +90,8 @@ type Promotion struct {
 	At    int64  `json:"at"`
 }
 
-// Restart records that a node exited unexpectedly, for example because its guard killed it, and was
-// restarted.
+// Restart records that the test restarted a node that had exited unexpectedly. For example, lsnode's watchdog
+// process (the guard) kills a node that hangs.
 type Restart struct {
 	Node string `json:"node"`
 	At   int64  `json:"at"`
@@ -96,10 +103,11 @@ type Commit struct {
 	Node     string      `json:"node"`
 	Database string      `json:"database"`
 	Note     oracle.Note `json:"note"`
-	// Strange means that the commit was made in a file that never belonged to the cluster. It may appear in
-	// quarantine but not in a replica.
+	// Strange is true if the commit was made to a foreign file that a fault put in the database's place. The
+	// commit must never appear in a replica, although lsnode may save it in its quarantine directory.
 	Strange bool `json:"strange,omitempty"`
-	// Sent means that the commit was sent to the cluster as SQL and executed on whichever node was primary.
+	// Sent is true if the application sent its SQL to the cluster instead of writing to the local file. The SQL
+	// then ran on the primary, which may differ from Node.
 	Sent bool `json:"sent,omitempty"`
 }
 
@@ -117,18 +125,20 @@ type Reads struct {
 	Node     string `json:"node,omitempty"` // empty for a baseline reader, which runs without lsnode
 	Database string `json:"database"`
 	Client   string `json:"client"`
-	// Looks has one pair of numbers per read: the time of the read, and the sum of the writers' latest
-	// sequence numbers that it saw. The sum is -1 if the file was missing.
+	// Looks has one pair of numbers per read. The first is the time of the read. The second measures how recent
+	// the data was, or is -1 if the file was missing. Each writer numbers its commits, and the measure is the
+	// sum of all writers' latest numbers.
 	Looks [][2]int64 `json:"looks"`
 	Error string     `json:"error,omitempty"` // the failure that the reader reported, if any
 }
 
-// Copy is the final content of a replica, a quarantined or replaced file, or a restored database.
+// Copy describes the content of one database file at the end of a run. The file is a replica, a quarantined
+// file, a file that lsnode renamed to make room for a replica, or a restore from the archive.
 type Copy struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
-	// Rows lists the rows of the table "register", to which every commit adds one row. Each element is a range:
-	// writer ID, first sequence number, last sequence number.
+	// Rows lists the rows of the table "register", to which each recorded [Commit] adds one row. Each element
+	// is a range: writer ID, first sequence number, last sequence number.
 	Rows     [][3]int64 `json:"rows"`
 	Wrong    [][2]int64 `json:"wrong,omitempty"` // writer ID and sequence number of each row with the wrong content
 	Checksum string     `json:"checksum,omitempty"`
@@ -136,10 +146,13 @@ type Copy struct {
 
 	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	// Quarantine entry ID, or name of the replaced file. Empty for a replica or a restored database.
+	// Entry identifies a file that lsnode has set aside. For a quarantined file, it is the ID of the quarantine
+	// entry. For a file that was renamed to make room for the replica, it is the new name. It is empty for a
+	// replica or a restored database.
 	Entry   string `json:"entry,omitempty"`
-	Commits int64  `json:"commits"`         // commit count reported by the quarantine entry
-	Exact   bool   `json:"exact,omitempty"` // Commits is exact, not a lower bound
+	Commits int64  `json:"commits"` // commit count reported by the quarantine entry
+	// Exact is true if the Commits field is an exact count, and false if it is only a lower bound.
+	Exact bool `json:"exact,omitempty"`
 }
 
 // Healed records that the cluster recovered automatically after a fault.
@@ -317,8 +330,9 @@ func appendIfSet[T any](list []T, one *T) []T {
 	return append(list, *one)
 }
 
-// SetRows stores the keys of all rows in c.Rows, as ranges. Both arguments map a row's key to its CRC. A
-// row is also added to c.Wrong if a writer recorded a different CRC for it.
+// SetRows stores the keys of the given rows in c.Rows, as ranges. Both arguments map a row's key to its CRC:
+// the first as found in the file, the second as logged by the writers. A row whose two CRCs differ is also
+// added to c.Wrong.
 func (c *Copy) SetRows(rows map[oracle.Key]uint32, recorded map[oracle.Key]uint32) {
 	keys := make([]oracle.Key, 0, len(rows))
 	for k := range rows {

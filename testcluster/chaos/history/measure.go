@@ -14,22 +14,28 @@ type Figures struct {
 	Commits    int `json:"commits"`  // commits that applications saw succeed
 	Synced     int `json:"synced"`   // commits with an acknowledged sync
 	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
-	Lost       int `json:"lost"`     // successful commits missing from the cluster, normally quarantined
+	// Lost counts the successful commits that are missing from the final replica. Such commits are normally
+	// saved in quarantine.
+	Lost int `json:"lost"`
 	// Excepted counts the lost commits that were made during an [Exception]: a period in which an injected
 	// fault left lsnode unable to block writes on a node that was not primary.
 	Excepted int `json:"excepted"`
-	AtLeast  int `json:"at_least"` // quarantine entries and replaced files without an exact count of their commits
+	// AtLeast counts the files that lsnode set aside (quarantined or renamed) without reporting exactly how
+	// many lost commits they hold.
+	AtLeast  int `json:"at_least"`
 	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
-	// Failovers holds, for each fault that required a failover, the time until the first commit on another
-	// node.
+	// Failovers holds the duration of each failover: the time from the fault to the first local commit on a
+	// node other than the old primary.
 	Failovers []time.Duration `json:"failovers"`
-	Unwritten time.Duration   `json:"unwritten"` // longest period without a commit
+	Unwritten time.Duration   `json:"unwritten"` // longest time between two consecutive commits
 	// Reads is the number of reads of replicas. Reads of the baseline database, which runs without lsnode, do
 	// not count.
 	Reads int `json:"reads"`
-	// longest gap between two results of a replica's reader, outside exempt periods
+	// LongestRead is the longest time between two consecutive reads by one reader of a replica. It ignores
+	// periods in which an injected fault excuses a stall (see [Exception]).
 	LongestRead time.Duration `json:"longest_gap"`
-	// Longest gap between two results of a baseline reader, which runs without lsnode.
+	// LongestBare is the longest time between two consecutive reads by one reader of a plain SQLite database,
+	// without lsnode. It is the baseline for LongestRead.
 	LongestBare time.Duration `json:"bare_gap"`
 	Healed      time.Duration `json:"healed"` // longest time from the end of a fault to recovery
 }
@@ -102,8 +108,8 @@ func (h *History) longestWriteGap() (longest time.Duration) {
 	return longest
 }
 
-// longestGap returns the longest time between two results of a reader. It ignores gaps that overlap a
-// period in which the reader's node is exempt from the read checks.
+// longestGap returns the longest time between two consecutive reads in r. It ignores gaps that an injected
+// fault excuses (see [Exception]).
 func (h *History) longestGap(r Reads) (longest time.Duration) {
 	for i := 1; i < len(r.Looks); i++ {
 		if from, until := r.Looks[i-1][0], r.Looks[i][0]; !h.readsExcepted(r, from, until) {
@@ -113,8 +119,8 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 	return longest
 }
 
-// readsExcepted reports whether the reader's node is exempt from the read checks at any time in the given
-// period.
+// readsExcepted reports whether an injected fault excuses stalled or incorrect reads on the reader's node at
+// any time in the given period (see [Exception]).
 func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until

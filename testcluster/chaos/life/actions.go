@@ -14,9 +14,10 @@ type action struct {
 	name        string
 	description string // human-readable description
 	do          func(*life, context.Context) error
-	can         func(*life) bool // Reports whether the action is possible now. If nil, it always is.
-	// skipIn names a cluster configuration ("bare" or "archive") in which lsnode does not support this action
-	// yet. In that configuration, the action is chosen only if the -only flag names it.
+	// can reports whether the action is possible now. If can is nil, the action is always possible.
+	can func(*life) bool
+	// skipIn names a cluster configuration ("bare" or "archive") that does not support this action. In that
+	// configuration, the action runs only if it is requested by name, with the -only or -life flag.
 	skipIn string
 }
 
@@ -115,8 +116,8 @@ var actions = []action{
 
 func withArchive(l *life) bool { return l.setting == archived && len(l.ledgers[0].moments) > 1 }
 
-// hasSeveralVoters reports whether the cluster is large enough to have more than one voter. That takes three
-// members, counting one that is down.
+// hasSeveralVoters reports whether the cluster has at least three members, counting one that is down. In a
+// cluster of two, lsnode lets only one member vote.
 func hasSeveralVoters(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func allMembersUp(l *life) bool { return l.away == nil }

@@ -33,8 +33,8 @@ func (l *life) rollback(ctx context.Context) error {
 	return nil
 }
 
-// rollBackTo runs "lsnode rollback" to return the database to the earlier state m, and updates the expected
-// commits in b.
+// rollBackTo runs "lsnode rollback" to return a database to the earlier state m. It then updates b, the record
+// of the commits that the database should have.
 func (l *life) rollBackTo(ctx context.Context, b *ledger, m moment) error {
 	from := app.Clock()
 	if _, err := l.runOnPrimary(ctx, "rollback", b.name, "--yes", "--timestamp", m.at.UTC().Format(time.RFC3339Nano)); err != nil {
@@ -74,7 +74,8 @@ func (l *life) testArchive(ctx context.Context) error {
 	return err
 }
 
-// archiveOutage makes the archive unwritable for a short time, sometimes with a switchover in between.
+// archiveOutage makes the archive unavailable for a short time, by replacing its directory with a regular file.
+// It sometimes performs a switchover during the outage.
 func (l *life) archiveOutage(ctx context.Context) error {
 	aside := l.archive() + "-away"
 	if err := errors.Join(os.Rename(l.archive(), aside), os.WriteFile(l.archive(), nil, 0o600)); err != nil {

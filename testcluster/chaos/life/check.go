@@ -70,7 +70,8 @@ func (l *life) awaitWrites(ctx context.Context) error {
 	return err
 }
 
-// awaitHealthy waits until every node is ready and reports the expected status, and returns the epoch.
+// awaitHealthy waits until every node is ready and reports the expected status, and returns the epoch. It
+// restarts nodes that have exited unexpectedly.
 func (l *life) awaitHealthy(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -180,8 +181,9 @@ func sameElements(a, b []string) bool {
 // commits in batches (segments), so a restore cannot stop at every commit.
 const maxRestoreLag = 3 * time.Second
 
-// checkRestores restores the latest state of a database from the archive and checks its rows. It then does
-// the same with a point-in-time restore to a random earlier state in b.moments, if there is a suitable one.
+// checkRestores restores the latest state of a database from the archive and checks its rows. It then does the
+// same with a point-in-time restore to a random state that an earlier check observed, if there is a suitable
+// one.
 func (l *life) checkRestores(ctx context.Context, b *ledger) error {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -259,13 +261,13 @@ func (l *life) dataDirs() (all []string) {
 	for _, n := range l.Nodes {
 		all = append(all, n.DataDir)
 	}
-	gone, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "data")) // fails only on a malformed pattern
+	gone, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "data")) // Glob fails only on a malformed pattern
 	return append(all, gone...)
 }
 
 // lostReplicas returns the paths of a database's replicas on lost hosts.
 func (l *life) lostReplicas(database string) []string {
-	// fails only on a malformed pattern
+	// Glob fails only on a malformed pattern.
 	found, _ := filepath.Glob(filepath.Join(l.lostHosts(), "*", "app", database+".db"))
 	return found
 }

@@ -8,8 +8,8 @@ import (
 // clockOffsets lists the offsets that skewClock chooses from.
 var clockOffsets = []time.Duration{0, time.Second, -time.Second, time.Minute, -time.Minute, 25 * time.Hour, -25 * time.Hour}
 
-// skewClock shifts the wall clock of a random node by a random offset, possibly zero. The offset lasts
-// until the node restarts.
+// skewClock sets the wall clock of a random node to the real time plus a random offset, possibly zero. The
+// offset lasts until the node restarts or its clock is set again.
 func (l *life) skewClock(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {

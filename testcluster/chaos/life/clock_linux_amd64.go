@@ -35,7 +35,7 @@ func setClock(n *testcluster.Node, ahead time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("set clock of %s: %w", n, err)
 	}
-	for range 100 { // retry until no thread is executing the code to be overwritten
+	for range 100 { // retry if a thread is executing the code to be overwritten
 		if err := n.Stop(); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func writeClock(pid int, offset, size uint64, code []byte) (busy bool, err error
 		return false, err
 	}
 	for _, path := range tasks {
-		text, _ := os.ReadFile(path) // the thread may have exited
+		text, _ := os.ReadFile(path) // ignore errors: the thread may have exited
 		words := strings.Fields(string(text))
 		if len(words) == 0 {
 			continue
@@ -79,8 +79,8 @@ func writeClock(pid int, offset, size uint64, code []byte) (busy bool, err error
 	return false, err
 }
 
-// clockFunction returns the offset of clock_gettime in the vDSO and its size, rounded up to at least 64
-// bytes.
+// clockFunction returns the offset and size of clock_gettime in the vDSO. It reports a size below 64 bytes as
+// 64.
 func clockFunction() (offset, size uint64, err error) {
 	start, end, err := vdso("self")
 	if err != nil {

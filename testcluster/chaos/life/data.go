@@ -39,8 +39,8 @@ func (l *life) databasePath(ctx context.Context, n *testcluster.Node, b *ledger)
 	return s.Database(b.name).Path, err
 }
 
-// sql executes statements on a new connection to the primary's database. It starts over on a read-only
-// error, which means that the primary has changed.
+// sql executes statements on a new connection to the primary's database. It starts over on a read-only error,
+// which occurs if the node is no longer primary.
 func (l *life) sql(ctx context.Context, b *ledger, statements ...string) error {
 	for {
 		primary, err := l.WaitPrimary(ctx)
@@ -221,7 +221,8 @@ func (l *life) checkpoint(ctx context.Context) error {
 		"TRUNCATE"}[l.rng.IntN(4)]+")")
 }
 
-// backup copies the first database from a random node with VACUUM INTO, replacing the previous backup.
+// backup uses VACUUM INTO to copy the continuously written database from a random node, and checks the copy's
+// rows. The copy replaces the previous backup.
 func (l *life) backup(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {
@@ -270,9 +271,10 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates the expected commits in b after a rollback to the earlier state m. The argument
-// since is the time at which the rollback started. The rollback's target time is imprecise, so commits that
-// completed less than maxLag before m may or may not have survived.
+// recordRollback updates b, the record of the commits that a database should have, after the database was
+// rolled back to the state m. The since argument is the time at which the rollback started.
+//
+// A rollback to a timestamp is imprecise: it may also remove commits made up to maxLag before m was observed.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)
@@ -283,8 +285,8 @@ func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Dura
 	return nil
 }
 
-// quarantine follows the manual's procedure for commits lost in a failover: it reapplies each quarantine
-// entry and drops it.
+// quarantine follows the manual's procedure for commits lost in a failover. It reapplies the commits in each
+// quarantine entry and then drops the entry. It skips entries of unregistered databases.
 func (l *life) quarantine(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		out, err := runOnNode(ctx, n, "quarantine list", "--json")
@@ -308,7 +310,8 @@ func (l *life) quarantine(ctx context.Context) error {
 	return nil
 }
 
-// reapplyEntry executes a quarantine entry's SQL on the primary and drops the entry.
+// reapplyEntry takes the lost commits that node n saved in a quarantine entry and executes them as SQL on the
+// primary. It then drops the entry.
 func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger, id string) error {
 	sql, err := runOnNode(ctx, n, "quarantine show", id)
 	if err != nil {

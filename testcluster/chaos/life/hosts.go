@@ -163,7 +163,9 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		return err // Other errors only mean that no node was left to take over as primary.
+		// Fail only if the node did not stop in time. A nonzero exit status is tolerated, because no other node
+		// is left to take over its last commits.
+		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
 		return err

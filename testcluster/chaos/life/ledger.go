@@ -12,16 +12,21 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate specifies whether later checks expect a commit in the replicas. The zero value means that the commit
-// is not classified yet. An unclassified commit that succeeded must be in the cluster, in quarantine, or on a
-// lost or stopped host.
+// fate specifies whether later checks expect to find a commit in the replicas.
+//
+// The zero value means that no check has classified the commit yet. If such a commit succeeded, it must still
+// exist somewhere: in the replicas, in quarantine, or on a lost or stopped host.
 type fate int
 
 const (
-	fateRequired   fate = iota + 1 // synced and seen in the cluster: must be present
-	fateOptional                   // may be present or not, e.g. quarantined or concurrent with a rollback
-	fateRolledBack                 // removed by a rollback: must be absent
-	fateOffline                    // missing from the running nodes; the member that is down may still have it
+	fateRequired fate = iota + 1 // the commit must be in every replica
+	// fateOptional means that the replicas may or may not have the commit. For example, the commit was lost in
+	// a failover, or ran concurrently with a rollback.
+	fateOptional
+	fateRolledBack // removed by a rollback: must be absent
+	// fateOffline means that the running nodes lack the commit, but the member that is down may have it. The
+	// commit is checked again when that member returns.
+	fateOffline
 )
 
 // ledger tracks the expected state of one database's commits.
@@ -29,24 +34,24 @@ type ledger struct {
 	name         string
 	fates        map[oracle.Key]fate
 	moments      []moment
-	lastRollback int64                        // time of the latest rollback
+	lastRollback int64                        // time at which the latest rollback ended; 0 if none
 	paths        map[*testcluster.Node]string // the database's path on each node when it was unregistered
 }
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is an observed state of a database, which a later restore or rollback can target. The test observes
-// the state by requesting a sync.
+// moment is a state of a database that the test has observed, and that a later restore or rollback can target.
+// To observe a state, the test requests a sync, which waits until a majority has all earlier commits.
 //
-// The fields from and until are the times just before and just after that sync. The state includes the
-// commits that completed before from, and none that began after until. The field at is until as a wall-clock
-// time.
+// The fields "from" and "until" are the times just before and just after the sync. The state includes the
+// commits that completed before "from", and none that began after "until". The field "at" is the wall-clock
+// time just after the sync.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
 	rows        map[oracle.Key]bool // rows that the primary had shortly after the sync
-	// ambiguous is set if a rollback ended shortly before this state was observed. A restore to this state's
-	// timestamp may then return the data from before the rollback.
+	// ambiguous is set if a rollback ended shortly before this state was observed. A restore by timestamp can
+	// return a slightly older state than requested, so it may then return the data from before the rollback.
 	ambiguous bool
 }
 
@@ -54,8 +59,8 @@ type moment struct {
 // limited.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if rows differs from the observed state m. Commits that completed less than
-// maxLag before m may be missing.
+// checkRows returns an error if the given rows differ from the database state that m describes. Commits that
+// completed less than maxLag before that state was observed may be missing.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -92,8 +97,9 @@ func (l *life) recordedCommits(b *ledger) (*oracle.Record, map[oracle.Key]oracle
 	return record, notes, nil
 }
 
-// checkLedger syncs a database and checks every replica against the expected commits in b. It then appends
-// the observed state to b.moments.
+// checkLedger waits until a database's commits have reached every running node. It then checks each replica
+// against b, the record of expected commits. Finally it saves the database's current state in b, as a target
+// for later restores and rollbacks.
 func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if b != l.ledgers[0] {
 		if err := l.commit(ctx, b); err != nil {
@@ -149,11 +155,11 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks that every successful commit that is missing from rows still exists somewhere: in
-// quarantine, on a lost host, or on the member that is down. It returns an error if one does not. Otherwise
-// it marks the missing commits in b.fates as no longer required.
+// accountForMissing checks that the successful commits that are missing from rows still exist elsewhere: in
+// quarantine, on a lost host, or on the member that is down. If any exists nowhere, it returns an error.
+// Otherwise it records in b that the replicas need not have those commits.
 //
-// It considers only commits that completed before the given time and have no entry in b.fates yet.
+// It considers only commits that completed before the given time and that no earlier check has classified.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -193,9 +199,11 @@ func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.
 	return nil
 }
 
-// checkReplica returns an error if rows lacks a required commit, or contains a row that was rolled back or
-// never committed with that content. A successful commit that has no entry in b.fates is required if it
-// completed before the given time.
+// checkReplica returns an error if the given rows lack a required commit. It also returns an error for a row
+// that was rolled back, or was never committed with that content.
+//
+// The ledger b specifies which commits are required. If b has not classified a commit yet, the commit is
+// required if it succeeded before the given time.
 func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
@@ -218,9 +226,10 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback updates b.fates after a rollback to the earlier state m. The arguments from and until are the
-// start and end times of the rollback. The rollback's target time is imprecise, so commits that completed
-// less than maxLag before m may or may not survive.
+// applyRollback records which commits must be present and which must be absent after a rollback to the state m.
+// The arguments "from" and "until" are the start and end times of the rollback.
+//
+// A rollback to a timestamp is imprecise: it may also remove commits made up to maxLag before m was observed.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {

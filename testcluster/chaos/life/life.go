@@ -66,8 +66,8 @@ type life struct {
 	migrations   int                   // number of migrations run so far
 	registered   int                   // number of additional databases created so far
 	paused       bool
-	replica      *replica             // follows the archive; nil without an archive
-	away         *testcluster.Node    // the member that is down, if any
+	replica      *replica             // replica that is fed from the archive; nil without an archive
+	away         *testcluster.Node    // the member that the scenario keeps down on purpose; nil if none
 	logs         map[string]*logWatch // warnings seen in each node's log, by log file path
 	notes        []string             // unexpected events that are not failures
 }
@@ -82,7 +82,7 @@ type Result struct {
 	Took    time.Duration
 	Notes   []string // unexpected events that are not failures
 	Fault   error    // why the run or its cleanup failed; nil on success
-	Logs    string   // last lines of the nodes' logs, if the run failed
+	Logs    string   // excerpts from the nodes' logs, if the run failed
 }
 
 // Run executes one scenario. On failure, Result.Fault describes the error, and Result.Life lists the actions
@@ -259,8 +259,8 @@ func (l *life) start(n *testcluster.Node) error {
 	return l.StartNode(n)
 }
 
-// restartExited restarts nodes that have exited, as a supervisor would. Nodes can exit unplanned on a busy
-// machine, because the guard process kills an lsnode that it considers stalled.
+// restartExited restarts nodes that have exited, as a supervisor would. Nodes can exit unexpectedly on a busy
+// machine, because lsnode's watchdog process (the guard) kills a node that appears to hang.
 func (l *life) restartExited(ctx context.Context) error {
 	for _, n := range l.Nodes {
 		if n.Running() {

@@ -39,7 +39,7 @@ func (l *life) markLogs() error {
 }
 
 // checkLogs returns an error if a node has logged the same warning or error during maxRepeats consecutive
-// checks. It ignores warnings about the member that the scenario has stopped on purpose (l.away).
+// checks. If the scenario keeps a member down on purpose, log lines with that member's address are ignored.
 func (l *life) checkLogs() error {
 	for _, n := range l.Nodes {
 		w := l.logs[n.LogFile]
@@ -68,8 +68,8 @@ func (l *life) checkLogs() error {
 // variablePart matches the numbers and IDs that differ between repetitions of a message.
 var variablePart = regexp.MustCompile(`[0-9a-f]*[0-9][0-9a-f]*`)
 
-// warnings returns the warning and error lines of a log, starting at the given offset. The map key is the
-// message with its numbers masked.
+// warnings returns the warning and error lines of a log, starting at the given offset. The map key is a line's
+// message, error and reason, with numbers masked, so that repetitions share one entry.
 func warnings(path string, from int64) (map[string]string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/ports"
 )
 
-// stopTimeout is how long a service manager waits for a node to exit before killing it.
+// stopTimeout is how long the test waits for a node to exit after SIGTERM. It then kills the node, as a service
+// manager would.
 const stopTimeout = 30 * time.Second
 
 func (l *life) stopNode(ctx context.Context) error {
@@ -36,7 +37,7 @@ func (l *life) killNode(ctx context.Context) error {
 	return l.start(n)
 }
 
-// kill kills a node's lsnode process. Half of the time it also kills the node's guard process.
+// kill kills a node's lsnode process. Half of the time it also kills the node's watchdog process (the guard).
 func (l *life) kill(n *testcluster.Node) {
 	if l.rng.IntN(2) == 0 {
 		n.Crash()
@@ -49,7 +50,9 @@ func (l *life) kill(n *testcluster.Node) {
 func (l *life) stopAll(context.Context) error {
 	for _, i := range l.rng.Perm(len(l.Nodes)) {
 		if err := l.Nodes[i].Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-			return err // Other errors only mean that no node could take over as primary.
+			// Fail only if the node did not stop in time. A nonzero exit status is tolerated, because too few
+			// nodes may be left to take over its last commits.
+			return err
 		}
 	}
 	return l.startAll()
@@ -71,7 +74,7 @@ func (l *life) startAll() error {
 	return nil
 }
 
-// goAway kills a node and leaves it down during the following actions, until comeBack.
+// goAway kills a random node and leaves it down during the following actions, until comeBack restarts it.
 func (l *life) goAway(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {
@@ -96,7 +99,8 @@ func (l *life) comeBack(context.Context) error {
 	return l.start(n)
 }
 
-// stall suspends a node for up to 1.5 s, and restarts it if its guard has killed it.
+// stall suspends a random node for up to 1.5 s. It restarts the node if lsnode's watchdog process (the guard)
+// has killed it in the meantime.
 func (l *life) stall(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {

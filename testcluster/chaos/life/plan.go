@@ -60,7 +60,7 @@ func ParseLife(text string) (p Plan, err error) {
 	return p, nil
 }
 
-// formatLife formats a scenario as text that [ParseLife] accepts.
+// formatLife formats a scenario in the syntax of [ParseLife].
 func formatLife(setting string, steps []Step) string {
 	words := make([]string, len(steps))
 	for i, s := range steps {

@@ -17,18 +17,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// followInterval is the replica's --follow-interval.
+// followInterval is the --follow-interval flag of the "lsnode restore --follow" process under test.
 const followInterval = 50 * time.Millisecond
 
 // pollCycle is a little longer than the longest pause between two polls of the archive by "lsnode restore
 // --follow".
 const pollCycle = 70 * followInterval
 
-// replica is an "lsnode restore --follow" process that follows the first database from the archive. It reads
-// from two archive destinations, main and mirror. Each shows the cluster's archive or is "silent", which
-// means that reads hang. The mirror may also show a stale copy of the archive.
+// replica is an "lsnode restore --follow" process that keeps a copy of the continuously written database up to
+// date from the archive. It reads from two simulated archive destinations, called main and mirror. Each one
+// either points to the cluster's real archive or makes reads hang. The mirror may also point to an outdated
+// copy of the archive.
 //
-// Throughout the scenario, a goroutine samples the replica's status and checks it with [freshness.check].
+// Throughout the scenario, a goroutine polls the replica's status and checks the reported lag with
+// [freshness.check].
 type replica struct {
 	service      *testcluster.Service
 	client       *api.Client
@@ -38,10 +40,10 @@ type replica struct {
 
 	mu        sync.Mutex
 	freshness freshness
-	violation error // the first violation that sampling has found
+	violation error // first error that the check of the reported lag has returned
 }
 
-// archivedCommit records that the archive contained the commit at the given position by the time "at".
+// archivedCommit records a commit's position and a time by which the archive contained that commit.
 type archivedCommit struct {
 	position walstream.Position
 	at       time.Time
@@ -50,12 +52,12 @@ type archivedCommit struct {
 // freshness holds the archived commits in chronological order.
 type freshness []archivedCommit
 
-// check verifies that the lag that the replica reports in db is truthful. A lag of d claims that the replica
+// check verifies that a replica reports its lag truthfully in the status db. A lag of d claims that the replica
 // has every commit archived more than d ago. The claim must hold even if the archive's state is not "ok",
 // because load balancers see only the lag.
 //
-// asked is when the status was requested. check returns the time up to which the replica claims to be
-// complete, or the zero time if the lag is unknown.
+// The asked argument is the time of the status request. check returns the time up to which the replica claims
+// to be complete, or the zero time if the lag is unknown.
 func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, err error) {
 	if db.LagUnknown {
 		return time.Time{}, nil
@@ -75,7 +77,8 @@ func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, e
 	return claimed, nil
 }
 
-// startReplica starts the replica. The archive is still empty at that time, so the replica has to wait.
+// startReplica starts the "lsnode restore --follow" process and a goroutine that checks its reported lag. The
+// archive is still empty at that time, so the process has to wait for the first snapshot.
 func (l *life) startReplica(ctx context.Context) (err error) {
 	dir := filepath.Join(l.dir, "replica")
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -88,7 +91,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// List the mirror first, so that the replica prefers it when both destinations are equally recent.
+	// Of two equally recent archive destinations, the replica prefers the one listed first. List the mirror
+	// first, because it is the destination that the test can make outdated.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -100,7 +104,9 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	var sampling sync.WaitGroup
 	sampling.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(4 * pollInterval) {
-			_, _, _ = r.sample(ctx) // sample records a violation, and the next check reports it
+			// Ignore the results. If the reported lag is too small, sample stores an error in r.violation,
+			// which fails the scenario later.
+			_, _, _ = r.sample(ctx)
 		}
 	})
 	r.stopSampling = func() { cancel(); sampling.Wait() }
@@ -123,8 +129,8 @@ func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, 
 	return s, claimed, err
 }
 
-// await polls the replica's status until the function holds returns true. It fails as soon as any status,
-// including one that the background goroutine sampled, has understated the replica's lag.
+// await polls the replica's status until the callback returns true. It fails as soon as any status has
+// understated the replica's lag, including a status that the background goroutine requested.
 func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -145,17 +151,19 @@ func (r *replica) await(ctx context.Context, what string, holds func(s api.Statu
 	}
 }
 
-// disturb randomly chooses the state of the replica's two archive destinations for step s, and sometimes
-// kills and restarts the replica. It has its own random generator, so that it does not affect the random
-// choices of the step's action.
+// disturb prepares the replica for step s. It randomly makes each of the replica's two archive destinations
+// work or hang, and may make the second one outdated. Sometimes it also kills and restarts the replica.
+//
+// It has its own random generator, so that it does not affect the random choices of the step's action.
 func (r *replica) disturb(s Step) error {
 	rng := rand.New(rand.NewPCG(uint64(s.Seed), 2))
 	main := []viewState{live, live, silent}[rng.IntN(3)]
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// A stale mirror is most misleading if it ends exactly at the replica's position. To get that case,
-	// usually refresh the mirror's copy just after the main destination has stopped responding.
+	// In this case, one archive destination (main) hangs and the other (the mirror) serves an outdated copy. If
+	// that copy ends exactly at the replica's position, the replica could wrongly conclude that it is up to
+	// date. To provoke that error, usually discard the old copy here, so that a new one is taken below.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -166,8 +174,8 @@ func (r *replica) disturb(s Step) error {
 	return r.service.Start()
 }
 
-// noteArchived waits until the archive has the primary's commits. It then records the position and the time
-// in l.replica.freshness, against which the replica's reported lag is checked.
+// noteArchived waits until the archive has the primary's commits, and records the position and the time. The
+// test uses these records to check the lag reported by the replica that follows the archive.
 func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -193,9 +201,9 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	return c, nil
 }
 
-// checkArchiveReplica checks the replica that follows the archive. If reads from the main destination hang,
-// the replica must report that destination as failing. If either destination shows the current archive, the
-// replica must catch up and hold the expected rows.
+// checkArchiveReplica checks the replica that follows the archive through two simulated destinations. If the
+// test has made the main destination hang, the replica must report it as failing. If at least one destination
+// works and is up to date, the replica must catch up and hold the expected rows.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)
@@ -203,8 +211,9 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// With a stale mirror, keep sampling for a full poll cycle. A replica that wrongly trusts the mirror
-		// then has time to report too small a lag.
+		// The main archive destination hangs. If the second one (the mirror) is outdated, keep checking the
+		// status until the replica has had time to poll again. A replica that mistakes the outdated data for
+		// current then reports too small a lag, and fails the check.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)

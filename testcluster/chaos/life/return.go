@@ -69,7 +69,9 @@ func (l *life) returnTogether(ctx context.Context) error {
 // also waits for the archive to catch up.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		return err // Other errors only mean that no node was left to take over as primary.
+		// Fail only if the node did not stop in time. A nonzero exit status is tolerated, because no other node
+		// is left to take over its last commits.
+		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
 		return err
@@ -102,9 +104,9 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
-// cluster. The argument before lists the events that n had logged before it restarted; those are ignored. The
-// search also ends at n's next stop, because n then rejoins the cluster and may become primary.
+// checkNeverPrimary returns an error if n's event log shows that n became primary after "lsnode recover" had
+// removed it from the cluster. The last argument lists the events from before n's restart, which are skipped.
+// Events after n's next stop are skipped as well, because n then rejoins the cluster and may become primary.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

@@ -16,9 +16,8 @@ import (
 const maxStalls = 4
 
 // canRaiseTiming reports whether the raiseTiming action is possible. The nodes must adapt their timeouts
-// automatically, and another node must be able to take over from the primary. All members must also be
-// running, because the cluster changes its timeouts only after every member has confirmed that it supports
-// such a change.
+// automatically, and another node must be able to take over from the primary. All members must also be running,
+// because the first change of the timeouts requires every member to confirm that it supports such changes.
 func canRaiseTiming(l *life) bool {
 	return l.opts.Timing == "" && canLoseNode(l)
 }
@@ -90,7 +89,7 @@ func (l *life) timing(ctx context.Context) (api.Timing, error) {
 	return awaitTiming(ctx, primary, func(api.Timing) bool { return true })
 }
 
-// awaitTiming polls a node until it reports a timing that satisfies ok.
+// awaitTiming polls a node's status until the callback accepts the reported timing level and lease duration.
 func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) bool) (api.Timing, error) {
 	for {
 		s, err := client(n).Status(ctx)
@@ -106,8 +105,8 @@ func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) b
 	}
 }
 
-// stallPrimary suspends the primary, its guard and its application, as a hypervisor would. The stall lasts
-// between one and two lease durations.
+// stallPrimary suspends the primary, its watchdog process (the guard) and its application, as a hypervisor
+// would. The stall lasts between one and two lease durations.
 func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 	n, err := l.WaitPrimary(ctx)
 	if err != nil {

@@ -17,7 +17,7 @@ type viewState string
 
 const (
 	live   viewState = "live"   // the cluster's archive
-	stale  viewState = "stale"  // the archive as it was when the view became stale
+	stale  viewState = "stale"  // a copy of the archive that receives no further updates
 	silent viewState = "silent" // a directory in which reading the manifest blocks
 )
 
@@ -30,13 +30,14 @@ type view struct {
 	changes       int
 }
 
-// silentFolder is the only epoch folder in a destination that simulates hanging reads. Its epoch is higher
-// than any real one, so the replica reads its manifest at every poll. The manifest is a named pipe, so that
-// read blocks.
+// silentFolder is the archive directory that the test creates to make reads of a destination hang. Its manifest
+// file is a named pipe, so reading the manifest blocks. The directory's epoch is higher than any real one, so
+// the replica tries to read that manifest at every poll.
 var silentFolder = layout.EpochFolder(testcluster.DatabaseName, 1<<62, true)
 
-// set switches the view to the given state atomically. It does nothing if the view is already in that state,
-// so a stale copy is not refreshed.
+// set atomically points the simulated archive destination v at the real archive, a frozen copy of it, or a
+// directory in which reads hang. It does nothing if v is already in the given state. In particular, it does not
+// refresh an existing frozen copy.
 func (v *view) set(state viewState) (err error) {
 	if state == v.state {
 		return nil

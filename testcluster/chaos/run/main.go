@@ -2,8 +2,8 @@
 //
 //	go run ./testcluster/chaos/run [-seed N] [-runs N] [-only WORKLOAD/FAULT] [-seconds N] [-dir DIR] [-check DIR]
 //
-// It exits with status 1 if any run finds a violation. It requires root, because it creates network
-// namespaces and small disks.
+// It exits with status 1 if any run finds a violation. Executing runs requires root, because they create
+// network namespaces and small disks.
 package main
 
 import (
