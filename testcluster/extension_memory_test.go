@@ -26,8 +26,8 @@ type shell struct {
 	stderr *os.File // receives the shell's stderr
 }
 
-// shell starts a sqlite3 shell on path and loads the extension file named by so. env holds extra
-// environment variables. The remaining arguments are an optional wrapper command, such as valgrind.
+// shell starts a sqlite3 shell on the database at path and loads the extension library (the so argument). env
+// holds extra environment variables. The remaining arguments are an optional wrapper command, such as valgrind.
 func (w *world) shell(name, path, so string, env []string, under ...string) *shell {
 	w.t.Helper()
 	argv := append(under, installed(w.t, "sqlite3"), "-batch", path)
@@ -75,8 +75,8 @@ func (s *shell) run(sql string) string {
 	}
 }
 
-// TestExtensionMemory checks the extension for invalid memory accesses and leaks, including when it makes a
-// connection writable again and when the application passes bad arguments.
+// TestExtensionMemory checks lsnode's SQLite extension for invalid memory accesses and leaks. It covers bad
+// arguments to the extension's functions, and a connection that becomes writable after a switchover.
 func TestExtensionMemory(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})

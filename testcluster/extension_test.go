@@ -26,7 +26,8 @@ const (
 	unconfirmed = 28
 )
 
-// library extracts lsnode.so with "lsnode extension", once for all tests, and returns its path.
+// library returns the path of the SQLite extension, lsnode.so. The first call extracts the file with "lsnode
+// extension".
 var library = sync.OnceValues(func() (string, error) {
 	program, err := build()
 	if err != nil {
@@ -123,7 +124,7 @@ func (c *connections) run(number int, sql string) (r result) {
 }
 
 // want runs statements in order on the connection with the given number. It checks that the last statement's
-// result, formatted as text, equals the expected string, and that the other statements succeed.
+// result, formatted as text, equals the want argument. All other statements must succeed.
 func (c *connections) want(number int, want string, statements ...string) {
 	c.w.t.Helper()
 	for i, sql := range statements {
@@ -134,9 +135,9 @@ func (c *connections) want(number int, want string, statements ...string) {
 	}
 }
 
-// TestPoolSurvivesSwitchover checks that connections opened on a follower can write once the node is
-// primary. Each connection starts with a different kind of statement. The original primary's connections
-// must likewise work after a switchover back.
+// TestPoolSurvivesSwitchover checks that connections opened on a follower can write once the node is primary.
+// Each connection tries a different kind of write after the switchover. The original primary's connections must
+// be able to write after a switchover back.
 func TestPoolSurvivesSwitchover(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{
@@ -179,7 +180,7 @@ func TestPoolSurvivesSwitchover(t *testing.T) {
 		}
 	}
 	w.makePrimary(a)
-	for i := range firsts { // b is a follower again, so its connections must be read-only.
+	for i := range firsts { // Node b is a follower again, so its connections must be read-only.
 		pools[b].want(i, "error 8: attempt to write a readonly database", "INSERT INTO pool VALUES(2)")
 	}
 }
@@ -198,8 +199,9 @@ func (w *world) makePrimary(n *testcluster.Node) {
 	}, &last)
 }
 
-// asPrimary makes n the primary, runs the statements on one connection of c, and checks that the last
-// result is want. It retries if the result is wrong and n is no longer primary.
+// asPrimary makes n the primary and runs the statements on the connection with the given number, stopping at
+// the first error. It checks that the final result, formatted as text, equals the want argument. If the result
+// differs and n is no longer primary, asPrimary starts over.
 func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want string, statements ...string) {
 	w.t.Helper()
 	for {
@@ -222,8 +224,8 @@ func (w *world) asPrimary(n *testcluster.Node, c *connections, number int, want 
 	}
 }
 
-// TestCommitSurvivesKill kills the primary. Every commit that the extension confirmed must be on the new
-// primary, and a connection that was already open there must be able to write.
+// TestCommitSurvivesKill checks that killing the primary loses no commit that succeeded on a connection with
+// lsnode's SQLite extension. A connection that was already open on the new primary must then be able to write.
 func TestCommitSurvivesKill(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: []string{"--extension"}})
@@ -252,7 +254,9 @@ func TestCommitSurvivesKill(t *testing.T) {
 			old.Kill()
 		}
 	}
-	old.Kill() // Kill the primary here too, because a failed commit may have ended the loop before the kill.
+	// Make sure that the primary is dead. The loop above kills it after a number of commits, but ends early if
+	// a commit fails.
+	old.Kill()
 	n := w.primary(old)
 	r := pools[n].run(0, fmt.Sprintf("SELECT count(*) FROM filled WHERE x <= %d", committed))
 	if r.String() != fmt.Sprint(committed) {
@@ -261,7 +265,8 @@ func TestCommitSurvivesKill(t *testing.T) {
 	last := result{}
 	w.eventually("a confirmed commit there", func() bool {
 		last = pools[n].run(0, "INSERT INTO filled VALUES(0)")
-		// Retry an unconfirmed commit: with one node down, confirmation can time out on a busy machine.
+		// Retry if the extension could not confirm that a quorum has the commit. With one node down, the wait
+		// for a quorum can time out on a busy machine.
 		return last.Code != unconfirmed
 	}, &last)
 	if last.Code != 0 {
@@ -269,8 +274,9 @@ func TestCommitSurvivesKill(t *testing.T) {
 	}
 }
 
-// TestCommitWithoutMajority checks that without a quorum a commit is reported as unconfirmed but still
-// takes effect locally. A read-only error is accepted too, because the lease may have expired.
+// TestCommitWithoutMajority checks a commit on a primary whose followers are suspended. The commit must take
+// effect locally, and the extension must report that it could not confirm replication to a quorum. A read-only
+// error is also accepted, because the primary's lease may have expired.
 func TestCommitWithoutMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: append([]string{"--extension"}, calm...)})
@@ -329,7 +335,9 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "", "CREATE TABLE t(x)")
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
-	var forked []result // Results in the forked child process: on a new connection and on the inherited one.
+	// forked receives the two results of an INSERT in a forked child process: on a new connection, and on the
+	// inherited one.
+	var forked []result
 	c.send(0, "fork INSERT INTO t VALUES(1)")
 	c.receive(&forked)
 	if len(forked) != 2 || forked[0].Code != 0 || forked[1].Code != 0 {
@@ -337,7 +345,7 @@ func TestExtensionConnections(t *testing.T) {
 	}
 	c.want(0, "3", "INSERT INTO t VALUES(1)", "SELECT count(*) FROM t")
 
-	// There is no archive, so a commit that waits for it is never confirmed.
+	// The node has no archive, so the extension reports this error for a commit that waits for the archive.
 	const fails = "error 28: warning message"
 	c.want(1, fails, "SELECT lsnode_commit_waits('archive')", "INSERT INTO t VALUES(1)")
 	c.want(1, fails, "BEGIN", "INSERT INTO t VALUES(2)", "COMMIT")
@@ -347,7 +355,8 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // reading the error does not clear it
 	c.want(1, "error 1: no such table: none", "INSERT INTO none VALUES(1)")
 	c.want(1, "error 1: no such savepoint: none", "BEGIN", "RELEASE none")
-	// lsnode_error no longer reports the earlier unconfirmed commit.
+	// A new transaction has started since the last failed wait for the archive, so lsnode_error no longer
+	// reports that failure.
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
@@ -357,7 +366,7 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	// Commits to attached databases wait for confirmation too.
+	// A commit to an attached, replicated database also waits for the archive, and so returns the same error.
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
@@ -374,7 +383,8 @@ func TestExtensionConnections(t *testing.T) {
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
 	c.want(1, "", "INSERT INTO t VALUES(7)") // The commit blocks until the restarted node confirms it.
-	// lsnode_sync succeeds, and so confirms the commit that was made while the node was down.
+	// lsnode_sync must return a bookmark (a commit identifier). That confirms all earlier commits on this
+	// connection, including the one made while the node was down.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// takeover waits for the first commit on a node other than old. It returns that node, and how long after
-// since (an [app.Clock] time) the commit was made.
+// takeover waits for the first commit on a node other than the old primary. It returns that node and the
+// failover time, measured from the since argument (an [app.Clock] time) to that commit.
 func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluster.Node, since int64) (*testcluster.Node, time.Duration) {
 	w.t.Helper()
 	n, first, err := testcluster.Heir(w.ctx, banks, old, since)
@@ -22,7 +22,7 @@ func (w *world) takeover(banks map[*testcluster.Node]*app.Child, old *testcluste
 	return n, max(0, time.Duration(first-since))
 }
 
-// startReaders starts a reader on every node.
+// startReaders starts an application on every node that keeps reading the database.
 func (w *world) startReaders() map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	readers := map[*testcluster.Node]*app.Child{}
@@ -32,18 +32,18 @@ func (w *world) startReaders() map[*testcluster.Node]*app.Child {
 	return readers
 }
 
-// startReader starts a reader on n. The reader tolerates commits that disappear in a failover, but fails on
-// a partial commit or an error.
+// startReader starts an application that keeps reading n's database. The application tolerates commits that
+// disappear in a failover, but fails on a partial commit or an error.
 func (w *world) startReader(n *testcluster.Node) *app.Child {
 	w.t.Helper()
 	return w.app(n, "reader", "--forward=false")
 }
 
-// ready waits until the cluster has settled and the writer on the primary is committing. It returns the
-// primary. banks holds each node's writer.
+// ready waits until all running nodes follow one primary and the writing application on that primary is
+// committing. It returns the primary. banks holds each node's writing application.
 //
-// If the test has started write probes with world.probers, ready also waits until they succeed on the
-// primary. It then records the primary in w.primaries.
+// If the test has started probers (applications that keep trying to write), ready also waits until the
+// primary's prober succeeds. It then records the primary in w.primaries.
 func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node {
 	w.t.Helper()
 	for {
@@ -64,7 +64,7 @@ func (w *world) ready(banks map[*testcluster.Node]*app.Child) *testcluster.Node 
 	}
 }
 
-// keepsWriting waits until the writer c has made n more commits or has had a write refused. It reports
+// keepsWriting waits until the application c has made n more commits or has had a write refused. It reports
 // whether c made the commits. A refusal is always possible, because the primary can change at any time on a
 // busy machine.
 func (w *world) keepsWriting(c *app.Child, n int64) bool {
@@ -79,12 +79,12 @@ func (w *world) keepsWriting(c *app.Child, n int64) bool {
 // deaths lists the ways in which TestPrimaryLost makes the primary fail.
 var deaths = []string{"its host dies", "lsnode is killed", "lsnode is stopped, and resumed"}
 
-// TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time.
-// Prober applications keep trying to write on every node, and must never see two writable nodes at once.
+// TestPrimaryLost repeatedly makes the primary fail under load. Another node must take over each time, and two
+// nodes must never be writable at once.
 //
-// If the old primary's application survives, its writes must be refused. If only lsnode was killed, the
-// guard must also notify the voters. The old primary must rejoin as a follower with all its unreplicated
-// commits in quarantine.
+// If the application on the old primary survives, its writes must be refused. If only lsnode was killed, its
+// guard (a watchdog process) must tell the voters that the node no longer accepts writes. The old primary must
+// rejoin as a follower and save its unreplicated commits in its quarantine directory.
 func TestPrimaryLost(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Duration(pick(3, 30))*time.Minute, testcluster.Options{})
@@ -139,7 +139,8 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		// An inexact count may be too low. Require only that it is not 0 if there are commits in quarantine.
+		// The nodes may undercount the lost commits that they saved in their quarantine directories. Require
+		// only that they report at least one if there are any.
 		low = min(low, 1)
 	}
 	if reported < low || reported > high {
@@ -147,8 +148,8 @@ func TestPrimaryLost(t *testing.T) {
 	}
 }
 
-// quarantined returns the total number of commits that the nodes report in quarantine, and whether they
-// report that number as exact.
+// quarantined returns how many commits the nodes report as quarantined, that is, lost in a failover and saved
+// in a separate directory. If exact is false, the number is only a lower bound.
 func (w *world) quarantined() (commits int64, exact bool) {
 	w.t.Helper()
 	exact = true

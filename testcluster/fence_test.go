@@ -31,7 +31,9 @@ func TestFollowerIsReadOnly(t *testing.T) {
 	w.must(w.StartNode(stopped))
 	w.must(w.StartNode(killed))
 	w.must(w.WaitSettled(w.ctx))
-	heir := w.primary() // Any node may be primary now, because the old primary lost its quorum.
+	// Any node may be primary now. With both followers down, the original primary lost its quorum, so a new
+	// election may have taken place.
+	heir := w.primary()
 	followers := without(w.Nodes, heir)
 	for _, n := range followers {
 		checkReadOnly(t, n)
@@ -99,8 +101,8 @@ func tryWrites(t *testing.T, n *testcluster.Node) (wrong []string) {
 	return wrong
 }
 
-// checkDemotion moves the primary role from the first node to the second. Open connections on the first
-// node must become read-only, and all their earlier writes must be on every node.
+// checkDemotion switches over from the current primary (the first argument) to another node (the second). Open
+// connections on the old primary must become read-only, and all their earlier writes must be on every node.
 func (w *world) checkDemotion(first, second *testcluster.Node) {
 	w.t.Helper()
 	c, err := app.Open(first.DB(testcluster.DatabaseName), app.Settings{Busy: 5 * time.Second})

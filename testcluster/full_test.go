@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// smallBytes is the size of each small disk: enough for a node's files and the test's writes.
+// smallBytes is the size of the disks that the disk-full tests fill up. It is enough for a node's files and the
+// test's writes.
 const smallBytes = 96 << 20
 
 // noSpace is the error text of ENOSPC.
@@ -70,8 +71,8 @@ type smallDiskCluster struct {
 
 func newSmallDiskCluster(t *testing.T) *smallDiskCluster {
 	t.Helper()
-	// Make the followers nonvoters, except with LSNODE_LONG=1. On a busy machine, voters may elect another
-	// primary.
+	// Make the followers nonvoters, because on a busy machine voters may elect another primary. With
+	// LSNODE_LONG=1, all nodes vote.
 	w := started(t, 4*time.Minute, testcluster.Options{
 		Small: smallBytes, Nonvoters: !long(), Args: append([]string{"--log-bytes", fmt.Sprint(64 << 20)}, calm...),
 	})
@@ -110,9 +111,9 @@ func (f *smallDiskCluster) checkRecovery(d *testcluster.SmallDisk) {
 	f.waitReads()
 }
 
-// TestDiskFull fills four disks, one at a time: those of the data directory and of the database, on a
-// follower and on the primary. Readers must keep working, and the node must recover automatically once there
-// is space.
+// TestDiskFull checks that readers keep working while a disk is full, and that the node recovers automatically
+// once there is space. It fills four disks, one at a time: the data directory's disk and the database's disk,
+// on a follower and on the primary.
 //
 // If the primary's database disk is full, the application must get errors. In the other three cases, the node
 // must report the full disk.
@@ -152,14 +153,15 @@ func (f *smallDiskCluster) followerDatabaseFull() {
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.waitDiskFull(f.follower)
 	f.waitMore(f.bank, 100)
-	// A sync still succeeds: it needs commits only in the nodes' logs, which are on other disks.
+	// A sync request (a wait until a quorum has all earlier commits) still succeeds. It needs the commits only
+	// in the nodes' logs, which are not on the full disk.
 	f.mustSync(f.primary, 20*time.Second, http.StatusOK)
 	f.waitReads()
 	f.checkRecovery(disk)
 }
 
-// primaryLogFull fills the disk that holds the primary's log. Commits are replicated only once there is
-// space again, and no sync may succeed before then.
+// primaryLogFull fills the disk that holds the primary's log. Commits cannot be replicated until there is space
+// again, so a sync request (a wait for replication to a quorum) must fail.
 func (f *smallDiskCluster) primaryLogFull() {
 	f.t.Helper()
 	disk := f.DataDisk(f.primary)

@@ -12,15 +12,17 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitRefused waits until the writer c has had more refused writes than the count given as before. It returns
-// the time elapsed from since, an [app.Clock] time.
+// waitRefused waits until the application c has had another write refused. The before argument is c's earlier
+// count of refused writes. The result is the elapsed time, measured from the since argument (an [app.Clock]
+// time).
 func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
 	w.waitReport(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
 	return time.Duration(app.Clock() - since)
 }
 
-// waitGuard waits until n has a live guard and returns its PID. It ignores the PIDs passed as arguments.
+// waitGuard waits until n's guard (its watchdog process) is running, and returns the guard's PID. It ignores
+// the PIDs passed as arguments.
 func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 	w.t.Helper()
 	pid, err := n.AwaitGuard(w.ctx, not...)
@@ -28,17 +30,19 @@ func (w *world) waitGuard(n *testcluster.Node, not ...int) int {
 	return pid
 }
 
-// guardNoticeLine matches the line that a guard logs after it has notified at least one voter that the
-// guard's node no longer accepts writes.
+// guardNoticeLine matches a log line of the guard, a node's watchdog process. The line says that the guard has
+// told at least one voter that the node no longer accepts writes.
 var guardNoticeLine = regexp.MustCompile(`"guard notified the voters".*"heard":[1-9]`)
 
-// guardNotices returns how many times n's guards have successfully notified the voters.
+// guardNotices returns how many times n's guard (its watchdog process) has told at least one voter that n no
+// longer accepts writes.
 func guardNotices(n *testcluster.Node) int {
 	return len(guardNoticeLine.FindAllString(n.LogTail(1<<30), -1))
 }
 
-// TestGuardMakesTakeoverQuick checks that failover is faster when the guard notifies the voters. It runs
-// only in long mode, because timings are meaningful only on an idle machine.
+// TestGuardMakesTakeoverQuick checks that failover is faster when the guard (a node's watchdog process) tells
+// the voters that the primary has died. It runs only with LSNODE_LONG=1, because timings are meaningful only on
+// an idle machine.
 func TestGuardMakesTakeoverQuick(t *testing.T) {
 	if !long() {
 		t.Skip("it compares times")
@@ -52,7 +56,8 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 		before := guardNotices(old)
 		since := app.Clock()
 		if i%2 == 1 {
-			// Suspend the guard instead of killing it, because the running node would replace a dead guard.
+			// Disable the primary's guard (its watchdog process) for this failover. Suspend the guard instead
+			// of killing it, because the running node would replace a dead guard.
 			w.must(old.SignalGuards(syscall.SIGSTOP))
 		}
 		old.Kill()
@@ -82,8 +87,9 @@ func TestGuardMakesTakeoverQuick(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// TestGuardIsReplaced checks that a node replaces a guard process that dies or hangs, and logs that. It also
-// checks that a graceful shutdown stops the guard, and that a guard cannot be started by hand.
+// TestGuardIsReplaced checks that a node replaces its guard (a watchdog process) if the guard dies or hangs,
+// and logs the restart. It also checks that a graceful shutdown stops the guard, and that a guard cannot be
+// started by hand.
 func TestGuardIsReplaced(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{})
@@ -113,8 +119,9 @@ func TestGuardIsReplaced(t *testing.T) {
 	}
 }
 
-// TestGuardLeavesSoleVoterOpen checks that the database of a single-node cluster stays writable when lsnode
-// is suspended or killed. No other node can take over, so the guard need not make it read-only.
+// TestGuardLeavesSoleVoterOpen checks that the database of a single-node cluster stays writable when lsnode is
+// suspended or killed. In a larger cluster, the guard (a watchdog process) would make the database read-only.
+// Here that is unnecessary, because no other node can take over.
 func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{Size: 1})
@@ -124,7 +131,8 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	w.waitMore(bank, 300) // 300 commits take longer than a lease lasts.
+	// Keep writing for longer than a primary's initial lease lasts in a cluster with several voters.
+	w.waitMore(bank, 300)
 	w.must(n.Cont())
 	n.Kill()
 	w.waitMore(bank, 300)

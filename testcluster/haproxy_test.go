@@ -35,8 +35,8 @@ func (w *world) request(client *http.Client, method, address string, seq int64) 
 	return pageOf(client, request)
 }
 
-// requestUntil sends requests until 12 consecutive responses satisfy ok. One response is not enough: until
-// the load balancer's health checks catch up, some requests reach the right node by chance.
+// requestUntil sends requests until the ok callback accepts 12 consecutive responses. One response is not
+// enough: until the load balancer's health checks catch up, some requests reach the right node by chance.
 func (w *world) requestUntil(client *http.Client, method, address, what string, seq *int64, ok func(app.Page) bool) app.Page {
 	w.t.Helper()
 	for hits := 0; ; {

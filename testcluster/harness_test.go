@@ -61,7 +61,7 @@ var build = sync.OnceValues(func() (string, error) {
 // long reports whether the tests run in long mode (LSNODE_LONG=1).
 func long() bool { return os.Getenv("LSNODE_LONG") == "1" }
 
-// pick returns its first argument normally, and its second in long mode.
+// pick returns its second argument if LSNODE_LONG=1 selects the long tests, and its first argument otherwise.
 func pick(short, inLong int) int {
 	if long() {
 		return inLong
@@ -73,7 +73,8 @@ func pick(short, inLong int) int {
 // unwanted elections.
 var calm = []string{"--timing", "wan"}
 
-// world is the test fixture: a cluster, its applications, and their commit records.
+// world is the test fixture: a cluster, the applications that use it, and the files in which they record their
+// commits.
 type world struct {
 	*testcluster.Cluster
 	t       *testing.T
@@ -83,8 +84,10 @@ type world struct {
 	workers int
 	// probing holds each node's prober, an application that keeps trying to write. It is nil until
 	// world.probers is called.
-	probing   map[*testcluster.Node]*app.Child
-	primaries []*testcluster.Node // Nodes that the test has seen as writable primaries, in order.
+	probing map[*testcluster.Node]*app.Child
+	// primaries lists the successive primaries that the test has recorded. checkSingleWriter uses it to confirm
+	// that the primary changed.
+	primaries []*testcluster.Node
 }
 
 // timeoutFactor multiplies test timeouts to allow for compilers and other tests on the same machine. The
@@ -115,10 +118,9 @@ func newWorld(t *testing.T, limit time.Duration, o testcluster.Options) *world {
 	if o.Apps, err = app.Self(); err != nil {
 		t.Fatal(err)
 	}
-	// The applications are sequential, so extra threads would only spin looking for work.
+	// Most test applications do their work sequentially, so extra threads would only spin looking for work.
 	o.Apps.Env = append(o.Apps.Env, "GOMAXPROCS=1")
-	// Give nodes CPU priority over compilers and other tests, so that their heartbeats are not delayed. Package
-	// chaos tests CPU starvation.
+	// Give nodes CPU priority over compilers and other tests, so that their heartbeats are not delayed.
 	o.Nice = -10
 	o.Dir = t.TempDir()
 	c, err := testcluster.New(o)
@@ -193,7 +195,8 @@ func (w *world) startBanks(rate int) map[*testcluster.Node]*app.Child {
 	return banks
 }
 
-// waitReport waits until c's latest report satisfies ok, and returns that report.
+// waitReport waits until the ok callback accepts the latest progress report of the application c, and returns
+// that report.
 func (w *world) waitReport(c *app.Child, what string, ok func(app.Report) bool) app.Report {
 	w.t.Helper()
 	last, err := c.WaitFor(w.ctx, what, ok)
@@ -201,7 +204,7 @@ func (w *world) waitReport(c *app.Child, what string, ok func(app.Report) bool) 
 	return last
 }
 
-// waitMore waits until c has completed n more operations.
+// waitMore waits until the application c has completed n more operations, such as commits or reads.
 func (w *world) waitMore(c *app.Child, n int64) {
 	w.t.Helper()
 	from := c.Last().Count
@@ -218,7 +221,8 @@ func (w *world) finish(apps ...*app.Child) {
 	}
 }
 
-// verify compares all replicas with each other and with the commit records. The writers must have stopped.
+// verify compares the database on all running nodes with each other and with the commits that the writing
+// applications recorded. Those applications must have stopped.
 func (w *world) verify() testcluster.Verdict {
 	w.t.Helper()
 	limit := time.Minute
@@ -243,11 +247,11 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time. notes maps each node to the
-// file that records when it was writable, as returned by world.probers.
+// checkSingleWriter fails the test if two nodes were writable at the same time. The notes argument, a result of
+// world.probers, maps each node to the file that records when it was writable.
 //
-// The check is meaningful only after a change of primary. It therefore also fails if the test has seen fewer
-// than two primaries (w.primaries), or if the files record fewer writable periods than there were primaries.
+// The check would prove nothing without a change of primary, so the test must have seen at least two primaries.
+// The files must also record at least as many writable periods as there were primaries.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitFailover waits until the latest entry in n's failover history satisfies ok, and returns it.
+// waitFailover waits until the ok callback accepts the latest entry in n's failover history, and returns that
+// entry.
 func (w *world) waitFailover(n *testcluster.Node, what string, ok func(api.Failover) bool) (f api.Failover) {
 	w.t.Helper()
 	client := &api.Client{Address: n.HTTP}
@@ -30,7 +31,7 @@ func (w *world) waitFailover(n *testcluster.Node, what string, ok func(api.Failo
 
 func wrote(f api.Failover) bool { _, ok := f.Find("wrote"); return ok }
 
-// checkStepOrder checks that f's timeline contains the given steps in order.
+// checkStepOrder checks that the failover f went through the named steps in the given order.
 func checkStepOrder(t *testing.T, f api.Failover, steps ...string) {
 	t.Helper()
 	last := time.Time{}
@@ -45,8 +46,8 @@ func checkStepOrder(t *testing.T, f api.Failover, steps ...string) {
 	t.Logf("%s", text)
 }
 
-// checkOutage checks that f.OutageMS matches the outage computed from f's timeline. It allows a difference
-// of 10 ms, because the wall clock may have been adjusted slightly.
+// checkOutage checks that the outage reported for the failover f matches the timestamps of its steps. It allows
+// a difference of 10 ms, because the wall clock may have been adjusted slightly.
 func checkOutage(t *testing.T, f api.Failover) {
 	t.Helper()
 	from, ok := f.Find("stopped")
@@ -60,8 +61,9 @@ func checkOutage(t *testing.T, f api.Failover) {
 	}
 }
 
-// TestHistory checks that the failover history records a switchover, a failover with its quarantined
-// commits, and drills. Every node must know about the failover, including the restarted old primary.
+// TestHistory checks that the failover history records a switchover, a failover, and the test failovers that
+// "lsnode drill" triggers. Every node, including the restarted old primary, must know about the failover and
+// how many commits it lost.
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -98,13 +100,14 @@ func TestHistory(t *testing.T) {
 	if f.Cause != "guard" && f.Cause != "lost" || f.Was != second.Name || f.Primary != heir.Name {
 		t.Errorf("failover: %+v", f)
 	}
-	// The last contact with the killed primary must not precede that primary's first write. It may be later
-	// than the kill, because the other nodes can still read buffered messages then.
+	// The failover record says when the new primary last heard from the killed one. That time must not precede
+	// the killed primary's first write. It may be later than the kill, because buffered messages can arrive
+	// after their sender has died.
 	if contact.Before(switched) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}
 	checkOutage(t, f)
-	// The old primary rejoins and quarantines any commits that it had not replicated.
+	// The old primary rejoins and saves any commits that it had not replicated in its quarantine directory.
 	w.must(w.StartNode(second))
 	_, err = second.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 	w.must(err)
@@ -150,7 +153,8 @@ func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	if f.Was != old.Name || f.Primary == old.Name {
 		t.Errorf("%+v", f)
 	}
-	// Only two of three nodes are left, so a drill must refuse to kill another.
+	// "lsnode drill" must refuse to kill the new primary. One of the three nodes is already down, and the last
+	// node could not elect a primary alone.
 	if _, err := asked.Run(w.ctx, "drill", "--kill", "--yes"); err == nil {
 		t.Error("a drill that leaves no majority was done")
 	}

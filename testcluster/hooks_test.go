@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// addHooks configures every node with hooks that append their LSNODE_* variables to out.
+// addHooks configures promote, demote and primary-change hooks on every node. Each hook appends a line that
+// describes its event to the given notes file.
 func (w *world) addHooks(out notes) {
 	for _, n := range w.Nodes {
 		// The promote and demote hooks also try a write, which must succeed on promotion and fail on demotion.

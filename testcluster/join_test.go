@@ -159,8 +159,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	}
 	checkReadOnly(t, n)
 
-	// The failed attempt did not bootstrap a cluster, so the node can still join. It needs --replace to
-	// overwrite the old replica.
+	// "lsnode run" refused the leftover replica and did not bootstrap a new cluster, so the node can still join
+	// the original one. Joining needs --replace to overwrite that replica.
 	n.Kill()
 	n.Peers, n.TokenFile = peers, token
 	n.Args = append(n.Args, "--replace")
@@ -188,7 +188,7 @@ func TestFollowerKilledWhileApplying(t *testing.T) {
 			w.waitMore(r, 3)
 		}
 		w.must(w.StartNode(follower))
-		if w.rng.IntN(3) > 0 { // Sometimes skip the wait, so that the next kill can hit the follower during startup.
+		if w.rng.IntN(3) > 0 { // Usually wait until the node follows. Otherwise the next kill can hit it during startup.
 			_, err := follower.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 			w.must(err)
 		}

@@ -14,13 +14,15 @@ import (
 
 // activity describes an operation during which TestKilledAnywhere repeatedly kills a node.
 type activity struct {
-	follow    bool // Every node except the first is a nonvoter.
-	unstarted bool // do not start the cluster before calling begin
+	follow bool // Every node except the first is a nonvoter.
+	// unstarted makes the test skip the initial start of the cluster, so that it can kill a node during the
+	// node's first start.
+	unstarted bool
 	rounds    int
 	database  int // Grow the database to at least this many bytes before starting the cluster.
-	// begin starts the activity and returns the node to kill.
+	// begin starts the operation that the test interrupts, such as a promotion, and returns the node to kill.
 	begin func(w *world, banks map[*testcluster.Node]*app.Child) *testcluster.Node
-	// within is the maximum delay before each kill.
+	// within is the upper limit of the random delay before each kill.
 	within time.Duration
 	// again is the number of times the node is restarted and killed again after the first kill.
 	again int
@@ -86,9 +88,9 @@ var activities = map[string]activity{
 		}},
 }
 
-// waitUncaptured lets the writer bank make commits that are not replicated. The caller must have suspended
-// lsnode on the writer's node. waitUncaptured returns after five more commits, or when a write is refused
-// because the guard process has made the database read-only.
+// waitUncaptured waits for the given application to make commits that are not replicated. The caller must have
+// suspended lsnode on the application's host. The wait ends after five more commits, or when a write is refused
+// because the node's watchdog process has made the database read-only.
 func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()
@@ -106,7 +108,8 @@ func without(nodes []*testcluster.Node, n *testcluster.Node) (rest []*testcluste
 	return rest
 }
 
-// load starts a bank writer on every node, or only on the first if onlyFirst is set.
+// load starts the "bank" application, which commits small transactions, on every node. If onlyFirst is set, it
+// starts the application only on the first node.
 func (w *world) load(onlyFirst bool) map[*testcluster.Node]*app.Child {
 	w.t.Helper()
 	if !onlyFirst {
@@ -124,9 +127,9 @@ func (w *world) ensureRunning(n *testcluster.Node) error {
 	return w.StartNode(n)
 }
 
-// TestKilledAnywhere kills a node at random times during each operation in activities, such as the first
-// start or a promotion. The node must be able to restart, all replicas must converge, and every commit must
-// be in the database or in quarantine.
+// TestKilledAnywhere kills a node at random times during operations such as the first start or a promotion. The
+// node must be able to restart, and all replicas must converge. Every commit must be in the database or saved
+// in a node's quarantine directory.
 func TestKilledAnywhere(t *testing.T) {
 	t.Parallel()
 	for name, a := range activities {
@@ -147,7 +150,7 @@ func TestKilledAnywhere(t *testing.T) {
 					w.must(w.ensureRunning(n))
 					w.pause(a.within)
 					if w.rng.IntN(2) == 0 {
-						n.Crash() // Crash kills the node's guard too.
+						n.Crash() // Unlike Kill, Crash also kills the node's watchdog process.
 					} else {
 						n.Kill()
 					}

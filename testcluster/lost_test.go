@@ -11,12 +11,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// TestOnlyCopyIsAway kills all three nodes of a cluster with two databases. On two nodes it deletes one
-// database, and then restarts only those two. Their transaction logs are too short to rebuild the deleted
-// database.
+// TestOnlyCopyIsAway checks a cluster in which the only remaining copy of one database is on a node that is
+// down. The other database must become writable, and the missing one must be recovered when that node returns.
 //
-// The intact database must become writable. The deleted one must be recovered from the third node when that
-// node returns.
+// The test kills all three nodes, deletes one of the two databases on two nodes, and restarts only those nodes.
+// Their transaction logs are too short to rebuild the deleted database.
 func TestOnlyCopyIsAway(t *testing.T) {
 	if !long() {
 		t.Skip("package node/internal/database shows it without a cluster; LSNODE_LONG=1 runs it with one")

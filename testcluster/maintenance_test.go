@@ -24,7 +24,8 @@ func (w *world) items(path string) (n int64) {
 	return n
 }
 
-// commit inserts an item into the database at path, and then runs "lsnode sync extra" on n.
+// commit inserts an item into the database at path. It then runs "lsnode sync" on n to wait until a quorum has
+// the commits of the database named "extra".
 func (w *world) commit(n *testcluster.Node, path string) {
 	w.t.Helper()
 	w.must(w.insertItem(path))
@@ -129,8 +130,9 @@ func TestRegisterAndUnregister(t *testing.T) {
 	equal(3)
 }
 
-// TestPausedFailover checks that while failover is paused no node replaces a stopped or crashed primary,
-// which resumes its role when it returns. After "lsnode resume", another node must take over.
+// TestPausedFailover checks that no node replaces a stopped or crashed primary while failover is paused. The
+// primary must resume its role when it returns. After "lsnode resume", another node must take over from a
+// crashed primary.
 func TestPausedFailover(t *testing.T) {
 	t.Parallel()
 	w := started(t, 3*time.Minute, testcluster.Options{})
@@ -169,11 +171,11 @@ func TestPausedFailover(t *testing.T) {
 	w.verify()
 }
 
-// highestEpoch returns the highest epoch that the nodes other than except report. It also checks that they
-// report failover as paused.
+// highestEpoch returns the highest epoch that any node reports, skipping the given node. It also checks that
+// the queried nodes report failover as paused.
 //
-// A higher epoch shows that an election took place: its winner raises the epoch even if it then declines to
-// become primary.
+// A rise in the epoch shows that an election took place. The winner raises the epoch even if it then declines
+// to become primary.
 func (w *world) highestEpoch(except *testcluster.Node) (highest uint64) {
 	w.t.Helper()
 	for _, n := range w.Nodes {

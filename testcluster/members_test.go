@@ -101,8 +101,8 @@ func TestAddressChanges(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// TestWaitForBookmark checks that "lsnode wait" on a follower succeeds for a bookmark from the primary and
-// rejects a malformed one.
+// TestWaitForBookmark checks that "lsnode wait" on a follower succeeds for a bookmark (a commit identifier)
+// from the primary. The command must reject a malformed bookmark.
 func TestWaitForBookmark(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Nonvoters: true})

@@ -56,8 +56,8 @@ func TestExternalNATS(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// rotateOnNATS rotates the cluster token. It fails the test if a node rejected a NATS message, or if a
-// message published afterwards is not encrypted with the new token.
+// rotateOnNATS rotates the cluster token, and then checks that the next NATS message it receives is encrypted
+// with the new token. It also fails the test if a node has recently logged that it rejected a NATS message.
 func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.t.Helper()
 	old := w.tokenOf(w.Nodes[0])
@@ -72,7 +72,8 @@ func (w *world) rotateOnNATS(url string, bank *app.Child) {
 	w.waitMore(bank, 20)
 	msg, err := heard.NextMsg(10 * time.Second)
 	w.must(err)
-	// Bytes 2 to 5 of an encrypted message are the key ID.
+	// Bytes 2 to 5 of an encrypted message identify the encryption key. They are the first four bytes of the
+	// token's key ID.
 	if want := w.tokenOf(w.Nodes[0]).KeyID()[:8]; len(msg.Data) < 6 || fmt.Sprintf("%x", msg.Data[2:6]) != want {
 		w.t.Errorf("a message begins with %x, want one sealed with key %s", msg.Data[:min(6, len(msg.Data))], want)
 	}

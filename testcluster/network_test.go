@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// TestNetwork checks the faults that the partition tests rely on, and that Close removes all namespaces.
+// TestNetwork checks the simulated network faults that the partition tests rely on. It also checks that Close
+// removes the network's namespaces.
 func TestNetwork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates network namespaces")
@@ -159,8 +160,8 @@ func connect(n *Network, from, to int, limit time.Duration) error {
 	return checkReply(n.Space(from).dial(ctx, "tcp", n.Address(to)+":7000"))(n.Address(to))
 }
 
-// checkReply takes the results of a dial and returns a function that checks that the dial succeeded and
-// that the peer sent want.
+// checkReply takes the results of a dial and returns a check function. That function returns an error unless
+// the dial succeeded and the peer sent exactly the expected string.
 func checkReply(conn net.Conn, err error) func(want string) error {
 	return func(want string) error {
 		if err != nil {

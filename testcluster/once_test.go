@@ -93,7 +93,8 @@ func TestOnce(t *testing.T) {
 	ends := make(chan map[*testcluster.Node]onceResult, 1)
 	go func() { ends <- w.once(w.ctx, others, half, "--id", "v2") }()
 	scriptLog.await("half on " + first.Name)
-	// Sync, so that the next primary has the interrupted command's first insert.
+	// Wait until a quorum has the row that the running script inserted, so that the row survives the crash of
+	// the primary.
 	synced, err := first.Run(w.ctx, "sync", testcluster.DatabaseName)
 	w.must(err)
 	t.Logf("the half is at %s", strings.TrimSpace(synced))

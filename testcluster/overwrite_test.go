@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestFileWrittenOverWhileAllAreStopped stops all nodes and overwrites the last primary's file with a
-// diverged copy of the database. The cluster must continue from its own state and quarantine that file.
+// TestFileWrittenOverWhileAllAreStopped stops all nodes and overwrites the last primary's database file with a
+// diverged copy. After the restart, the cluster must have its original content. The node must save the diverged
+// copy in its quarantine directory.
 func TestFileWrittenOverWhileAllAreStopped(t *testing.T) {
 	if !long() {
 		t.Skip("package database tests each part of it")

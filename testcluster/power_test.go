@@ -22,8 +22,8 @@ import (
 type powerCluster struct {
 	*world
 	cut map[int64]bool // worker IDs of the writers whose host lost power
-	// sealed holds the commits that must survive any later power failure: those that a sync has covered, and
-	// those seen on a primary that did not lose power.
+	// sealed holds the commits that must survive any later power failure. A commit qualifies if a node
+	// confirmed that a quorum has it on disk, or if the test read it from a primary that kept its power.
 	sealed map[oracle.Key]bool
 }
 
@@ -40,9 +40,11 @@ func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 // chance returns true with probability 1/n.
 func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// startSyncing sends sync requests to n in a loop. record is the file in which a writer records its commits.
-// The returned function stops the loop and returns the commits that were recorded before the last successful
-// sync began. Those commits must survive a power failure.
+// startSyncing repeatedly sends n a sync request, which waits until a quorum has all earlier commits on disk.
+// The record argument is the path of the file in which an application lists its commits.
+//
+// The returned function stops the requests and returns the commits that the file listed before the last
+// successful request. Those commits must survive a power failure.
 func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -81,11 +83,12 @@ func (p *powerCluster) sealVisible(n *testcluster.Node) {
 	}
 }
 
-// load starts a writer on primary that, like most applications, does not fsync its commits. With probability
-// 2/3 it also starts a loop of sync requests. It returns after a random delay.
+// load starts a writer on the primary that, like most applications, does not fsync its commits. With
+// probability 2/3 it also starts a loop of sync requests, each of which waits until a quorum has all earlier
+// commits on disk. It returns after a random delay.
 //
-// The results are the writer, its worker ID, and a function that stops the sync loop and returns the synced
-// commits.
+// The results are the writer, its worker ID, and a function that stops the loop and returns the commits that
+// the requests confirmed.
 func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker int64, sealed func() []oracle.Key) {
 	p.t.Helper()
 	// Vary the checkpoint interval. Frequent checkpoints reset the WAL often; rare ones leave many commits in a
@@ -93,7 +96,9 @@ func (p *powerCluster) load(primary *testcluster.Node) (bank *app.Child, worker 
 	every := []string{"20", "200", "1000"}[p.rng.IntN(3)]
 	bank = p.writer(primary, "bank", "--rate", []string{"0", "300"}[p.rng.IntN(2)], "--autocheckpoint", every)
 	sealed = func() []oracle.Key { return nil }
-	if !p.chance(3) { // One time in three, request no syncs. The node then fsyncs its log only after a delay.
+	// One time in three, never ask the node to make commits durable. The node then fsyncs its log only after a
+	// delay.
+	if !p.chance(3) {
 		sealed = p.startSyncing(primary, p.records[len(p.records)-1])
 	}
 	p.waitMore(bank, 30)
@@ -120,9 +125,10 @@ func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check compares all replicas with each other and with the writers' commit records. Every commit in
-// p.sealed must be in the database. Any other commit must be in the database or in quarantine, with one
-// exception: a writer whose host lost power may lose its last commits.
+// check compares all replicas with each other and with the commits that the writers recorded. Commits marked as
+// having to survive a power failure must be in the database. Any other commit must be in the database or saved
+// in a node's quarantine directory. The exception is a writer whose host lost power, which may lose its last
+// commits.
 func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -143,7 +149,8 @@ func (p *powerCluster) check() {
 	}
 	rows, err := oracle.Rows(p.ctx, path)
 	p.must(err)
-	// By worker ID, the sequence number of the last commit found in the database or in quarantine.
+	// newest maps each writer's ID to the sequence number of its last surviving commit, in the database or in a
+	// quarantine directory.
 	newest := map[int64]int64{}
 	for k := range rows {
 		newest[k.Worker] = max(newest[k.Worker], k.Seq)
@@ -167,7 +174,8 @@ func (p *powerCluster) check() {
 		record.Committed(), len(missing)-len(lost), len(copies), len(lost), len(p.sealed))
 }
 
-// quarantineEntry holds the fields of a quarantine entry.json that the test uses.
+// quarantineEntry describes a database file that a node saved in its quarantine directory to preserve lost
+// commits. It holds the fields of entry.json that the test uses.
 type quarantineEntry struct {
 	path string
 	From string `json:"from"`
@@ -175,7 +183,8 @@ type quarantineEntry struct {
 	File string `json:"file"`
 }
 
-// quarantineEntries returns the quarantine entries of all nodes.
+// quarantineEntries lists the database files that the nodes saved in their quarantine directories to preserve
+// lost commits.
 func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	p.t.Helper()
 	for _, n := range p.Nodes {
@@ -193,15 +202,17 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	return all
 }
 
-// checkQuarantineEntry checks that a quarantined database file has at least as many commits as the node had
-// logged. It also updates newest, which maps each writer to its last surviving commit, from the file's rows.
+// checkQuarantineEntry checks that a database file saved in a node's quarantine directory has at least as many
+// commits as the node had logged. It also updates the newest map, which holds each writer's last surviving
+// commit, from the file's rows.
 //
-// e.To holds the epoch and TXID of the last logged commit. Every transaction adds at least one row, except
-// the first of each epoch. So the file must have at least TXID minus epoch rows.
+// e.To holds the epoch and transaction ID (TXID) of the last logged commit. In this test, each transaction adds
+// at least one row, except for the first transaction of each epoch. The minimum row count is therefore the TXID
+// minus the epoch number.
 //
-// The count is not checked if the cluster has nonvoters, or if the entry has no log range (e.From equals
-// e.To). In the second case the file was saved as the power failure left it, before the log was replayed. It
-// may then be behind the log although nothing was lost.
+// The row count is checked only if all nodes are voters. The check is also skipped if e.From equals e.To. Such
+// a file was saved as the power failure left it, before the log was replayed, so it may be behind the log
+// although nothing was lost.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -283,11 +294,12 @@ func (p *powerCluster) allFail() {
 	p.finish(early...)
 }
 
-// TestPowerFails cuts the power of the primary, a follower or all hosts, while an application commits without
-// fsync. A commit must survive if a sync covered it, or if it was seen on a primary that did not lose power.
+// TestPowerFails checks which commits survive a power failure on the primary, on a follower or on all hosts.
+// The application commits without fsync. A commit must survive if the primary confirmed that a quorum has it on
+// disk. It must also survive if the test read it from a primary that kept its power.
 //
-// A commit that a node had logged but the cluster lacks must be in quarantine. That holds even if the power
-// failure removed it from the node's database file.
+// If a node had logged a commit that the cluster lost, the node must save that commit in its quarantine
+// directory. That holds even if the power failure removed the commit from the node's database file.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})
@@ -299,8 +311,9 @@ func TestPowerFails(t *testing.T) {
 	}
 }
 
-// TestPowerFailsOnSoleVoter cuts the sole voter's power. Its database file is authoritative afterwards and
-// must contain every synced commit, and the follower must converge to it.
+// TestPowerFailsOnSoleVoter cuts the power of a cluster's only voter. After the reboot, the voter's database
+// must contain every commit that the voter had confirmed as durable. The follower must converge to that
+// database.
 func TestPowerFailsOnSoleVoter(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(3, 20))*time.Minute, testcluster.Options{Nonvoters: true, Size: 2})
@@ -317,8 +330,8 @@ func TestPowerFailsOnSoleVoter(t *testing.T) {
 		_, err = next.Wait()
 		p.must(err)
 		p.finish(early...)
-		// Sync before marking the new commits as ones that must survive. Otherwise the next power failure could
-		// legitimately lose them.
+		// Wait until the new commits are on disk before marking them as ones that must survive. Otherwise the
+		// next power failure could legitimately lose them.
 		p.mustSync(first, 10*time.Second, http.StatusOK)
 		p.sealVisible(first)
 		p.check()

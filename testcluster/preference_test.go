@@ -45,8 +45,8 @@ func TestPreferences(t *testing.T) {
 		w.must(err)
 	}
 	w.must(w.WaitSettled(w.ctx))
-	// Wait until the primary reports that n3 has no lag. A switchover considers only followers that the primary
-	// has heard from.
+	// Wait until the primary reports that n3 has no lag. A switchover picks only a follower that the primary
+	// knows to be caught up.
 	for lag := -1.0; lag != 0; time.Sleep(20 * time.Millisecond) {
 		var err error
 		if lag, err = metric(w.ctx, n1, `lsnode_follower_lag_transactions{database="app",follower="n3"}`); err != nil {

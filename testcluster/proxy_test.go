@@ -92,10 +92,13 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e.text) }
 
-// visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes
-// and that its reads never go back in time. It is not safe for concurrent use.
+// visitor simulates a browser that sends requests to random nodes. It checks that it reads its own writes.
+// Unless the test kills primaries, it also checks that no response shows fewer rows than an earlier one. It is
+// not safe for concurrent use.
 type visitor struct {
-	deaths bool // If set, a read may show fewer rows than an earlier one, because a failover can lose other visitors' commits.
+	// deaths is set if the test kills primaries. A response may then show fewer rows than an earlier one,
+	// because a failover can lose other simulated browsers' commits.
+	deaths bool
 	w      *webCluster
 	id     int64
 	rng    *rand.Rand
@@ -171,14 +174,15 @@ func (v *visitor) check(n *testcluster.Node, method string, page app.Page) error
 	return nil
 }
 
-// satisfied reports whether the visitor has done enough to stop. It needs one write, and a locally served
-// read on each of two nodes.
+// satisfied reports whether the simulated browser has done enough to stop. It must have completed a write. Two
+// different nodes must also have served it a read from their own application, without forwarding.
 func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 
-// startVisitors starts size simulated browsers. Set deaths if the test kills primaries.
+// startVisitors starts the given number of simulated browsers. The deaths argument must be true if the test
+// kills primaries.
 //
-// The returned function stops the browsers and returns them. It first lets each browser that has not failed
-// complete a minimum of requests (see visitor.satisfied).
+// The returned function stops the browsers and returns them. A browser that has not failed first completes a
+// minimum set of requests (see visitor.satisfied).
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup
@@ -193,7 +197,7 @@ func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor
 		wg.Go(func() {
 			for errs[i] == nil && !(over.Load() && v.satisfied()) {
 				errs[i] = v.visit()
-				time.Sleep(20 * time.Millisecond) // Pause between requests.
+				time.Sleep(20 * time.Millisecond)
 			}
 		})
 	}
@@ -221,8 +225,9 @@ func (w *webCluster) summarize(what string, all []*visitor) (failed []string) {
 	return failed
 }
 
-// TestProxy checks read-your-writes and monotonic reads through the proxies of all nodes. A switchover may
-// only delay requests, and the death of the primary may fail only writes.
+// TestProxy checks read-your-writes and monotonic reads through the proxies of all nodes. During a switchover,
+// requests may be delayed but must not fail. When the primary is killed, writes may fail, but reads through the
+// surviving nodes must succeed.
 func TestProxy(t *testing.T) {
 	t.Parallel()
 	w := startWebCluster(t, 4*time.Minute, "--proxy-sync")

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// TestRecoverLostMajority kills two of three nodes and deletes the data directory of one. After "lsnode
-// recover", the survivor must serve alone with all the data it had. The former primary must then rejoin
-// automatically and quarantine the commits that the survivor lacks.
+// TestRecoverLostMajority checks "lsnode recover" after the loss of two of three nodes, one of them with its
+// data directory. The survivor must serve alone with all the data it had. The former primary must then rejoin
+// automatically, and save the commits that the survivor lacks in its quarantine directory.
 func TestRecoverLostMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -34,7 +34,8 @@ func TestRecoverLostMajority(t *testing.T) {
 	_, err := w.WaitEqual(w.ctx, testcluster.DatabaseName)
 	w.must(err)
 
-	// Recovery is refused while the node is running, and while a quorum of the others is running.
+	// "lsnode recover" must refuse to run while the local node is running, and also while the other nodes still
+	// form a quorum.
 	if _, err := survivor.Run(w.ctx, "recover", "--yes"); err == nil || !strings.Contains(err.Error(), "must be stopped first") {
 		t.Errorf("recover beside a running node: %v", err)
 	}
@@ -43,7 +44,8 @@ func TestRecoverLostMajority(t *testing.T) {
 		t.Errorf("recover beside a majority: %v", err)
 	}
 
-	// These commits reach only the primary and the node that is about to lose its disk.
+	// The following writer's commits reach only the primary and the node that is about to lose its data
+	// directory.
 	bank := w.writer(primary, "bank", "--rate", "200")
 	w.waitMore(bank, 50)
 	primary.Kill()
@@ -127,9 +129,9 @@ func TestRecoverPrimaryWhileOthersComeBack(t *testing.T) {
 	}
 }
 
-// TestRecoverBesideMajority runs "lsnode recover" on a node that is merely partitioned from a healthy
-// majority. When the partition heals, the node must rejoin the majority and quarantine the commits that it
-// accepted alone.
+// TestRecoverBesideMajority runs "lsnode recover" on a node that is merely partitioned from a healthy majority.
+// When the partition heals, the node must rejoin the majority. It must save the commits that it accepted alone
+// in its quarantine directory.
 func TestRecoverBesideMajority(t *testing.T) {
 	if !long() {
 		t.Skip("package cluster shows it in one process; LSNODE_LONG=1 runs it with networks")
@@ -163,9 +165,9 @@ func TestRecoverBesideMajority(t *testing.T) {
 	}
 }
 
-// TestRecoverBothSides runs "lsnode recover" on two nodes that are partitioned from each other, and both
-// accept writes. When the partition heals, they must merge into one cluster. The commits of the node that
-// steps down must be in quarantine, and the archive must match the primary.
+// TestRecoverBothSides runs "lsnode recover" on two nodes that are partitioned from each other, so that both
+// accept writes. When the partition heals, they must merge into one cluster, and the archive must match its
+// primary. The node that steps down must save its own commits in its quarantine directory.
 func TestRecoverBothSides(t *testing.T) {
 	if !long() {
 		t.Skip("package owner shows it without nodes; LSNODE_LONG=1 runs it with networks")

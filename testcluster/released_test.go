@@ -82,9 +82,9 @@ func (s *releasedCluster) rows(path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// TestReleasedDataIsOpened opens data written by the released version, both after a clean shutdown and
-// after all nodes were killed under load. The cluster must keep its ID, rows and quarantine, and a restore
-// from its archive must include new commits.
+// TestReleasedDataIsOpened checks that this version opens data written by the first supported release. It
+// covers a clean shutdown and a kill of all nodes under load. The cluster must keep its ID, its rows, and the
+// commits saved in its quarantine directory. A restore from its archive must include new commits.
 func TestReleasedDataIsOpened(t *testing.T) {
 	t.Parallel()
 	for _, file := range []string{"stopped.tar.gz", "killed.tar.gz"} {
@@ -125,8 +125,8 @@ func TestReleasedDataIsOpened(t *testing.T) {
 	}
 }
 
-// fromReleased builds the released version and the current tree, and returns the paths of the binaries
-// keyed by oldVersion and newVersion.
+// fromReleased builds the first supported release and the current source tree. It returns the paths of the two
+// binaries, under the keys oldVersion and newVersion.
 func fromReleased(t *testing.T) map[string]string {
 	t.Helper()
 	if !long() {
@@ -169,9 +169,10 @@ func TestUpgradeFromReleased(t *testing.T) {
 	}
 }
 
-// TestArchiveVotesAfterReleased upgrades one of two nodes from the released version and enables
-// --archive-votes on it. That node must log that the other needs an upgrade, and the other must keep
-// running. Once both are upgraded, the archive must vote.
+// TestArchiveVotesAfterReleased checks that --archive-votes, which lets the archive vote in elections, waits
+// until all nodes support it. The test upgrades one of two nodes from the first supported release and sets the
+// flag there. That node must log that the other needs an upgrade, and the other must keep running. Once both
+// are upgraded, the archive must vote.
 func TestArchiveVotesAfterReleased(t *testing.T) {
 	t.Parallel()
 	programs := fromReleased(t)

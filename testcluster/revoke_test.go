@@ -13,9 +13,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestRotationRevokesOpenRequests checks that a token rotation ends a change stream and a transaction that
-// were opened with the old token. A client that rereads the token from the data directory must still be
-// able to commit its open transaction. All clients in this test connect through a follower.
+// TestRotationRevokesOpenRequests checks that a token rotation ends the open change stream and transaction of a
+// client that has only the old token.
+//
+// A second client reads the current token from the data directory. Its open transaction must survive another
+// rotation and commit. Both clients connect through a follower.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
 	const db = testcluster.DatabaseName

@@ -82,8 +82,8 @@ func TestRollbackUnderLoad(t *testing.T) {
 	}
 }
 
-// rollBackUnderLoad starts new writers and rolls the database back while they run. by is "txid" or
-// "timestamp".
+// rollBackUnderLoad starts new writers and rolls the database back while they run. The by argument, "txid" or
+// "timestamp", says how the rollback target is specified.
 func (a *archived) rollBackUnderLoad(by string) {
 	a.t.Helper()
 	primary := a.primary()
@@ -103,8 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	// Each call of committed returns the commits made so far. The rollback must keep all commits in "earlier".
-	// It must undo at least those that are in "undone" but not in "before".
+	// Record the commits made so far, just after choosing the rollback target. The writers then make more
+	// commits, which are all newer than the target. The rollback must undo at least that many.
 	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)
@@ -140,8 +140,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 }
 
 // checkPreRollbackState checks that the state before a rollback can still be restored from the archive. txid
-// is the last commit before the rollback. undone is the writers' commit record from before the rollback, and
-// the restored database must contain all its commits.
+// identifies the last commit before the rollback. The restored database must contain every commit in the undone
+// argument, which the writers recorded before the rollback.
 func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")
@@ -219,7 +219,8 @@ func TestRollbackIsCutOff(t *testing.T) {
 	t.Logf("it takes %s and was cut off %d times; %d times it was done, %d times not", rollbackTime, cut, done, undone)
 }
 
-// equal reports whether the rows on all nodes match want.
+// equal reports whether the database content on all running nodes matches the given digest. It fails the test
+// if the nodes differ from each other.
 func (a *archived) equal(want app.Digest) bool {
 	a.t.Helper()
 	digest, err := a.Compare(a.ctx)
@@ -243,7 +244,7 @@ func TestRollbackRefuses(t *testing.T) {
 		args []string
 		says string
 	}{
-		{second, []string{"app", "--txid", "5000"}, "the database is at commit"}, // forwarded to the primary
+		{second, []string{"app", "--txid", "5000"}, "the database is at commit"}, // a follower forwards the request to the primary
 		{first, []string{"other", "--txid", "5"}, "no such database"},
 		{first, []string{"app", "--txid", "5000"}, "the database is at commit"},
 		{first, []string{"app", "--timestamp", "2001-01-01"}, "is older than the archive"},

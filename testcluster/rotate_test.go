@@ -66,8 +66,8 @@ func (w *world) acceptsToken(t secure.Token, n *testcluster.Node) (port, http bo
 	return port, w.postWithToken(t, n) != 401
 }
 
-// postWithToken sends a request that requires authorization but has no effect, a reseed of a nonexistent
-// node, and returns the HTTP status code.
+// postWithToken sends n an HTTP request with the token t and returns the status code. The request requires
+// authorization but has no effect, because it asks to rebuild the replicas of a node that does not exist.
 func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	w.t.Helper()
 	r, err := http.NewRequestWithContext(w.ctx, http.MethodPost, "http://"+n.HTTP+"/v1/reseed?node=nobody", nil)
@@ -79,8 +79,8 @@ func (w *world) postWithToken(t secure.Token, n *testcluster.Node) int {
 	return res.StatusCode
 }
 
-// checkToken waits for a token rotation to finish. Every node must then store and accept the new token, given
-// as now, and reject the former token.
+// checkToken waits for a token rotation to finish. Every node must then store and accept the new token (the
+// first argument), and reject the former token (the second).
 func (w *world) checkToken(now, former secure.Token) {
 	w.t.Helper()
 	for _, n := range w.Nodes {
@@ -213,7 +213,8 @@ func (w *webCluster) checkLateJoiners(a *archived, first secure.Token) {
 	member.TokenFile = kept
 }
 
-// withoutProxy returns args without the proxy flags and their values.
+// withoutProxy returns args without the flags that start with "--proxy" and without the loopback addresses that
+// are their values.
 func withoutProxy(args []string) []string {
 	return slices.DeleteFunc(slices.Clone(args), func(arg string) bool {
 		return strings.HasPrefix(arg, "--proxy") || strings.HasPrefix(arg, "127.0.0.1:")
@@ -245,7 +246,7 @@ func (a *archived) onlyNewTokenRestores(primary *testcluster.Node, first secure.
 }
 
 // TestRotateTokenThroughKills kills the primary in each phase of a token rotation. All nodes must end up with
-// the new token, and every commit must be in the database or in quarantine.
+// the new token. Every commit must be in the database or saved in a node's quarantine directory.
 func TestRotateTokenThroughKills(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Args: calm})
@@ -258,9 +259,9 @@ func TestRotateTokenThroughKills(t *testing.T) {
 	t.Logf("%+v", a.verify())
 }
 
-// rotateThroughKills rotates the token once and kills the primary in each phase: accept, use and retire. A
-// phase cannot finish while a node is down, and the last two also need the archive. The test stalls each
-// phase by stopping a node or hiding the archive.
+// rotateThroughKills rotates the cluster token once and kills the primary in each of the three phases:
+// "accept", "use" and "retire". To hold the rotation in a phase, it keeps a node down or makes the archive
+// unavailable. Every phase waits for all nodes, and the last two also wait for the archive.
 func (a *archived) rotateThroughKills(banks map[*testcluster.Node]*app.Child) {
 	a.t.Helper()
 	primary := a.ready(banks)
@@ -305,8 +306,10 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 }
 
 // killInPhase waits until a token rotation is stalled in the given phase, and then kills and restarts the
-// primary. If away is not nil, the phase must be waiting for that stopped node, and killInPhase restarts it
-// too. If away is nil, the phase must be waiting for the archive.
+// primary.
+//
+// The away argument is a node that the caller has killed in order to stall the rotation. killInPhase restarts
+// that node as well. If the argument is nil, the rotation must be stalled on the archive instead.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {
