@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// The demo runs to completion and reports every step.
+// The demo runs to completion and prints the expected progress messages.
 func TestDemo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs for most of a minute")

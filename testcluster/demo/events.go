@@ -15,8 +15,8 @@ import (
 // commitEventTimeout is how long to wait for a commit event.
 const commitEventTimeout = 20 * time.Second
 
-// showChangedTables subscribes to a follower's events and prints which tables a commit changed. The demo
-// application made that commit on the primary, without any knowledge of lsnode.
+// showChangedTables reads a follower's event stream and prints the tables that a commit event names. The demo
+// application commits on the primary without any knowledge of lsnode.
 func (s *scenario) showChangedTables(ctx context.Context) error {
 	primary, err := s.WaitPrimary(ctx)
 	if err != nil {

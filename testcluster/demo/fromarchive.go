@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// recoverFromArchive deletes everything except the archive and the token, restarts the nodes, and checks
-// that they recover the same database.
+// recoverFromArchive deletes the data directories and databases of all nodes. It then restarts the nodes with
+// only the archive and the cluster token, and checks that they recover the same database.
 func (s *scenario) recoverFromArchive(ctx context.Context) error {
 	token, err := s.saveToken(ctx)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	rate         = 200                    // commits per second of the bank application
+	rate         = 200                    // target commits per second of the bank application
 	workTime     = 5 * time.Second        // how long the applications run undisturbed between the demo's steps
 	appKillDelay = 300 * time.Millisecond // how long the applications keep running after their node is killed
 )
@@ -22,7 +22,8 @@ const (
 // reads the maps s.writers and s.readers, so s.screen.mu must be held to change those maps.
 type scenario struct {
 	*testcluster.Cluster
-	two     bool   // two hosts and a voting archive
+	// two is set if the demo runs two hosts, with the archive as the third voter, instead of three nodes.
+	two     bool
 	archive string // the archive's directory
 	screen  *screen
 	writers map[string]*app.Child // the bank application on each node, by node name
@@ -112,8 +113,8 @@ func (s *scenario) startApps(n *testcluster.Node) (err error) {
 	if err != nil {
 		return err
 	}
-	// --forward=false lets the reader see an older state than before. That is legitimate after a failover,
-	// which may discard commits that had not reached a quorum.
+	// With --forward=false, the reader does not fail if the database returns to an older state. That can happen
+	// in a failover, which may discard commits that had not reached a quorum.
 	s.readers[n.Name], err = s.Apps.Start("reader", "--db", db, "--rate", "500", "--forward=false")
 	return err
 }
@@ -201,7 +202,8 @@ func (s *scenario) killApps(name string) {
 	delete(s.readers, name)
 }
 
-// rejoin restarts the killed node and reports how many of its commits were never replicated.
+// rejoin restarts the killed node and its applications. It prints how many of that node's commits the failover
+// discarded.
 func (s *scenario) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	begun := time.Now()
 	if err := s.StartNode(dead); err != nil {
@@ -221,8 +223,8 @@ func (s *scenario) rejoin(ctx context.Context, dead *testcluster.Node) error {
 	return s.startApps(dead)
 }
 
-// unshipped returns the number of commits that succeeded on the killed node but were never replicated. It
-// returns an error unless all of them are in that node's quarantine.
+// unshipped returns the number of commits that succeeded on the killed node but did not survive the failover.
+// It returns an error unless all of them are in that node's quarantine.
 func (s *scenario) unshipped(ctx context.Context, dead *testcluster.Node) (int, error) {
 	record, err := oracle.Read(s.record(dead))
 	if err != nil {

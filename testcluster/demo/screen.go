@@ -34,8 +34,8 @@ func (s *screen) logf(format string, args ...any) {
 	s.writeLocked(append([]string{line}, s.drawn...))
 }
 
-// draw replaces the table, or removes it if table is nil. If the output is not a terminal, draw simply
-// prints the lines.
+// draw replaces the status table on the terminal with the given lines, or removes it if there are none. If the
+// output is not a terminal, draw only prints the lines.
 func (s *screen) draw(table []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

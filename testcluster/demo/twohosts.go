@@ -65,8 +65,8 @@ func (s *scenario) checkSync(ctx context.Context) error {
 // lease on a busy machine.
 const syncTries = 5
 
-// syncLocations runs a sync and returns the voters that have the latest commit. It returns an error if
-// there are fewer than two.
+// syncLocations runs "lsnode sync" and returns the names of the voters that have the latest commit. It returns
+// an error if there are fewer than two.
 func syncLocations(ctx context.Context, primary *testcluster.Node) ([]string, error) {
 	out, err := primary.Run(ctx, "sync", testcluster.DatabaseName, "--json", "--timeout", "30s")
 	if err != nil {

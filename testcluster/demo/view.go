@@ -25,7 +25,8 @@ func newView(s *scenario) *view {
 	return v
 }
 
-// stop removes the table and waits for the drawing goroutine to exit. It may be called more than once.
+// stop ends the periodic display and waits for its goroutine to exit. On a terminal, the status table is
+// erased. stop may be called more than once.
 func (v *view) stop() {
 	v.cancel()
 	v.done.Wait()

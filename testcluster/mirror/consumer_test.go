@@ -21,14 +21,20 @@ type consumer struct {
 	database string
 	filter   []string // tables to subscribe to; nil selects all
 
-	mu        sync.Mutex
-	tables    tables
-	lastID    string
-	lastRow   string    // Table and key of the previous event if it was a row change; otherwise empty.
-	lastEvent time.Time // when the previous event arrived
-	recent    []string  // The latest events, except row changes and transaction ends, for failure messages.
-	violation error     // error for the first invalid event
-	lost      error     // why the last connection ended
+	mu     sync.Mutex
+	tables tables
+	lastID string
+	// lastRow is the table and key of the previous event if it was a row change, and otherwise empty. Events
+	// that carry only an ID, such as heartbeats, do not count.
+	lastRow string
+	// lastEvent is when the previous event arrived. Events that carry only an ID, such as heartbeats, do not
+	// count.
+	lastEvent time.Time
+	// recent describes the latest events, for failure messages. It omits row changes, transaction ends and
+	// events that carry only an ID.
+	recent    []string
+	violation error // error for the first invalid event
+	lost      error // why the last connection ended
 }
 
 func newConsumer(name, database string, filter []string) *consumer {
@@ -71,10 +77,12 @@ func (c *consumer) apply(change api.Change) (e event) {
 // still differ from the database. A snapshot of existing rows may still be in progress then.
 const quietLimit = 15 * time.Second
 
-// compare returns an error if the consumer's rows differ from want, or if it has received an invalid event.
+// compare returns an error if the consumer's rows differ from the wanted rows, or if it has received an invalid
+// event.
 //
-// final is true if waiting for more events cannot change the result. That is so if the rows match, if an
-// event was invalid, or if the consumer has the last commit and no event has arrived for quietLimit.
+// The final result is true if the caller should stop waiting for more events. That is so if the rows match or
+// an event was invalid. It is also so if the consumer has the last commit and its stream has been idle for
+// quietLimit.
 func (c *consumer) compare(want tables) (final bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +127,7 @@ func (c *consumer) follow(ctx context.Context, nodes []*api.Client, rng *rand.Ra
 		left := 2 + rng.IntN(400)
 		err := c.read(ctx, nodes[rng.IntN(len(nodes))], func(string, event) bool { left--; return left == 0 })
 		if !errors.Is(err, errEnough) {
-			time.Sleep(20 * time.Millisecond) // the node is down or does not have the database yet
+			time.Sleep(20 * time.Millisecond) // the node may be down, or may not have the database yet
 		}
 	}
 }
@@ -197,7 +205,7 @@ func (s *service) consumer(k sink, database string) *consumer {
 	return s.consumers[key]
 }
 
-// handler returns the endpoint of one sink.
+// handler returns the HTTP handler that receives the webhooks of sink k.
 func (s *service) handler(k sink) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var body struct {
@@ -210,7 +218,7 @@ func (s *service) handler(k sink) http.HandlerFunc {
 			}
 		}
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest) // the sender was killed during the request
+			http.Error(w, err.Error(), http.StatusBadRequest) // the sending node was probably killed during the request
 			return
 		}
 		defer s.delay(k)

@@ -1,10 +1,13 @@
-// Package mirror is a test consumer of the change stream. It rebuilds the rows of the bank workload's
-// database from events alone, whichever nodes they come from, and verifies the stream as it goes.
+// Package mirror is a test consumer of lsnode's stream of row changes. It rebuilds the rows of a test database
+// from events alone, whichever nodes they come from, and verifies the stream as it goes.
 //
-// The "before" image of each change must match the mirrored row. At the end of each transaction the account
-// balances must add up, and any table checksums that the writer stores must match. Finally, [Mirror.Check]
-// compares the mirrored register table with a replica. That shows that no commit was missed, and that none
-// was emitted and then lost in a failover.
+// The "before" image of each change must match the mirrored row. The test application simulates a bank, so the
+// account balances must add up to the expected total after each transaction. Any table checksums that the
+// application stores must match the mirrored tables.
+//
+// The application also adds one row per commit to a table named "register". [Mirror.Check] compares the
+// mirrored rows of that table with a node's database. A match shows that the stream missed no commit, and
+// reported none that a failover later discarded.
 package mirror
 
 import (
@@ -34,14 +37,14 @@ type Mirror struct {
 	Moves        int      // number of times that Follow has moved on to the next node
 	Begins       int      // number of "begin" events, each of which starts a full snapshot
 	BeginReasons []string // the reason given in each "begin" event
-	// Events maps the ID of each change event to the CRC-32 of its data. It excludes events that belong to a
-	// snapshot or combine several commits.
+	// Events maps the ID of each change event to the CRC-32 of its data. It omits events received during a
+	// snapshot, and events of several transactions that a node merged into one.
 	Events map[string]uint32
 	Proved int // number of times that a mirrored table matched the checksum stored by the writer
 
 	lastID     string // ID of the last event, from which to resume
 	at         walstream.Position
-	inSnapshot bool                             // a snapshot is being received
+	inSnapshot bool                             // set while the stream is sending all existing rows
 	rows       map[string]map[string]oracle.Row // mirrored rows, by table and key
 	proofs     map[string]uint32                // table checksums stored by the writer
 	balances   map[string]int64                 // balance per account
@@ -68,9 +71,11 @@ var ErrWrong = errors.New("the changes don't add up")
 // errReached stops the stream once the target position is reached.
 var errReached = errors.New("reached")
 
-// Follow applies the change stream of nodes[first], and moves to the next node whenever the stream ends. It
-// returns nil when ctx is done. If until is not nil, Follow also returns nil once the mirror has reached the
-// position that until returns. Any error wraps [ErrWrong].
+// Follow reads the change stream and applies it to the mirror. It starts with nodes[first], and moves to the
+// next node whenever the stream ends. It returns nil when ctx is done.
+//
+// The optional until callback supplies a target position. Follow also returns nil once the mirror reaches that
+// position. Any error wraps [ErrWrong].
 func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first int,
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
@@ -98,8 +103,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// An event ID that contains "-0." points into changes that this node merged from several commits. Other
-		// nodes cannot resume from such an ID, so restart the stream from the beginning.
+		// An event ID contains "-0." if the node merged several transactions into one. The next node may not
+		// have merged them, so do not resume from such an ID. Request all rows again instead.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -138,14 +143,14 @@ type row struct {
 	CRC         uint32
 }
 
-// At returns the position up to which the mirror has applied all changes.
+// At returns the position of the last transaction boundary that the mirror has seen in the stream.
 func (m *Mirror) At() walstream.Position { return m.at }
 
 // Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// An ID that is a bookmark marks a position between two transactions.
+	// Between two transactions, the event ID is a plain bookmark, which encodes the database position.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
@@ -171,8 +176,9 @@ func (m *Mirror) Apply(c api.Change) error {
 	case "transaction":
 		return m.checkInvariants()
 	case "change":
-		// Remember the event for comparison with other mirrors, unless it is part of a snapshot or its ID contains
-		// "-0.". Such an ID marks changes merged from several commits, and is specific to one node.
+		// Record the event's checksum, so that [Mirror.Same] can check that other nodes sent the same event.
+		// Skip events that are specific to one node: those sent during a snapshot, and those of merged
+		// transactions, whose IDs contain "-0.".
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}
@@ -249,8 +255,9 @@ func rowOf(text json.RawMessage) oracle.Row {
 	return oracle.RowOf(row)
 }
 
-// checkInvariants checks the sum of the balances and the writer's table checksums. It does nothing during a
-// snapshot.
+// checkInvariants checks that the bank's account balances add up to the expected total. It also compares the
+// mirrored tables with the checksums that the test application stored. It does nothing while the stream is
+// still sending the existing rows (a snapshot), because the mirror is then incomplete.
 func (m *Mirror) checkInvariants() error {
 	if m.inSnapshot {
 		return nil
@@ -272,7 +279,8 @@ func (m *Mirror) checkInvariants() error {
 	return nil
 }
 
-// Check compares the register rows received from the stream with those in the database at path.
+// Check returns an error if the mirror's copy of the table "register" differs from that table in the database
+// at path. The test application adds one row to the table per commit.
 func (m *Mirror) Check(ctx context.Context, path string) error {
 	have, err := oracle.Rows(ctx, path)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/mattn/go-sqlite3" // the application's driver
+	_ "github.com/mattn/go-sqlite3" // the SQLite driver with which the test writes to the databases
 
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/testcluster"
@@ -28,17 +28,20 @@ var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default
 // stepLimit is the timeout for one test step. It allows for a busy machine.
 const stepLimit = 90 * time.Second
 
-// TestMirrorsMatchDatabase checks that consumers that see only events end up with exactly the rows of the
-// database.
+// TestMirrorsMatchDatabase checks that a consumer can rebuild exactly the rows of a database from change events
+// alone.
 //
-// Three lsnode processes serve three webhook sinks and several stream readers, which keep moving between
-// the nodes. Each step creates a random table, starts two snapshots and interrupts them in the middle of
-// that table. It then applies a migration and random writes, and compares every consumer with the database.
-// Some steps also disturb the cluster, for example with a failover. A pass runs every migration and every
-// disturbance in random order and pairing. There are two passes, or twenty with LSNODE_LONG=1.
+// Three lsnode processes serve three webhook sinks and several stream readers. The readers keep moving between
+// the nodes. Each step creates a random table. Two new readers then request all existing rows and disconnect
+// partway through that table, unless their filter excludes it. The step applies a schema migration, reconnects
+// those readers, makes random writes, and compares every consumer with the database.
 //
-// The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so
-// -run selects them.
+// One pass has a step for each migration. It also has a step for each cluster disturbance, such as a failover,
+// combined with a random migration. The steps run in random order. There are two passes, or twenty with
+// LSNODE_LONG=1.
+//
+// The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run
+// selects them.
 func TestMirrorsMatchDatabase(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts real processes")
@@ -76,7 +79,7 @@ func TestMirrorsMatchDatabase(t *testing.T) {
 type step struct {
 	name      string
 	migration migration
-	// Injects a cluster event, such as a failover, right after the migration; may be nil.
+	// disturb, if not nil, disturbs the cluster right after the migration, for example with a failover.
 	disturb func(*world, *database)
 }
 
@@ -191,7 +194,7 @@ func (w *world) run(t *testing.T, s step) {
 	w.t, w.ctx = t, ctx
 	d, rows := pick(w.rng, w.databases), 60+w.rng.IntN(60)
 	if w.rng.IntN(15) == 0 {
-		rows = 1800 // enough rows for a snapshot to need more than one chunk
+		rows = 1800 // enough that a node must read the table's snapshot in several chunks
 	}
 	name, key := cmp.Or(s.migration.table, pick(w.rng, tableNames)), cmp.Or(s.migration.key, pick(w.rng, keys))
 	t.Logf("database %s, table %s with %d rows, key %q", d.name, name, rows, key)
@@ -215,9 +218,9 @@ func (w *world) run(t *testing.T, s step) {
 	}
 }
 
-// migrate applies a step's migration. If the step has a cluster event, such as a failover, migrate then
-// injects it. Webhook responses are stalled from before the migration, so that the event can interrupt a
-// delivery.
+// migrate applies a step's schema migration, and then the step's cluster disturbance, such as a failover, if it
+// has one. In a step with a disturbance, migrate first tells the webhook server to stall its responses. The
+// disturbance can then interrupt a webhook delivery.
 func (w *world) migrate(d *database, t *table, s step) {
 	if s.disturb != nil {
 		resume := w.service.stall(w.rng.IntN(20))
@@ -229,14 +232,14 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto leaves c in the middle of a snapshot, the initial transfer of all existing rows. It connects c to
-// a random node and disconnects after the given number of rows of the table. If c's filter excludes the
-// table, c reads the whole snapshot.
+// readInto makes consumer c read only part of a snapshot, the initial transfer of all existing rows. It
+// connects c to a random node and disconnects after the given number of rows of the table. If c's filter
+// excludes the table, c reads the whole snapshot.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// Wait until the node's change log includes the synced commit. A stream that resumes from that commit's
-		// bookmark sends its first event only then.
+		// Wait until the node's change log includes the latest commit. To do so, open a stream that resumes
+		// from that commit. The node delays the first event while its change log catches up.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {
@@ -272,7 +275,8 @@ func (w *world) check(d *database, more ...*consumer) {
 	}
 }
 
-// failover kills the primary while it replicates and delivers commits. The last writes may be lost.
+// failover kills the primary right after a few writes, which may be lost. It then writes on the new primary and
+// restarts the old one.
 func (w *world) failover(d *database) {
 	w.sync(d.name) // the failover must not lose the migration, because later statements assume the new schema
 	w.exec(d, d.writes(5))
@@ -321,7 +325,8 @@ func (w *world) settle() {
 	w.must(err)
 }
 
-// sync waits until a quorum has all commits of a database, and returns the bookmark of the last.
+// sync waits until a quorum has all commits of a database. It returns a bookmark, a string that identifies the
+// latest commit.
 func (w *world) sync(database string) string {
 	synced, err := w.client(w.primary).Sync(w.ctx, database, stepLimit)
 	w.must(err)

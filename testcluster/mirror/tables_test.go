@@ -33,7 +33,8 @@ func (r *row) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// decodeJSON is like [json.Unmarshal], but keeps integers and reals apart.
+// decodeJSON is like [json.Unmarshal], but decodes numbers as [json.Number], so that integers and reals stay
+// distinguishable.
 func decodeJSON(data []byte, v any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
@@ -67,7 +68,8 @@ func valueText(v any) string {
 // serves as the map key in [tables].
 func (r row) String() string { return fmt.Sprint(map[string]string(r)) }
 
-// key returns the row's primary key, or fallback if there is none or it contains NULL.
+// key formats the row's values in the given primary key columns as a map key. It returns fallback if there are
+// no such columns or if one of the values is NULL.
 func (r row) key(primary []string, fallback string) string {
 	key := row{}
 	for _, name := range primary {
@@ -165,8 +167,8 @@ func (t tables) renumber(name string) {
 	t[name] = rows
 }
 
-// diff describes the first difference between t and want, or returns "" if there is none. If filter is not
-// nil, t must contain only the tables that it names, and the other tables of want are ignored.
+// diff describes the first difference between t and the wanted tables, or returns "" if there is none. If
+// filter is not nil, only the tables in filter are compared, and any other table in t is a difference.
 func (t tables) diff(want tables, filter []string) string {
 	passes := func(name string) bool { return filter == nil || slices.Contains(filter, name) }
 	for name := range t {
@@ -191,8 +193,8 @@ func (t tables) diff(want tables, filter []string) string {
 	return ""
 }
 
-// readTables reads all ordinary tables. It skips virtual tables and their shadow tables, as classified by
-// SQLite's pragma_table_list.
+// readTables reads all ordinary tables. It skips SQLite's internal tables, and those that pragma_table_list
+// classifies as virtual or shadow tables.
 func readTables(ctx context.Context, db *sql.DB) (tables, error) {
 	list, err := query(ctx, db, `SELECT name, wr FROM pragma_table_list
 		WHERE schema = 'main' AND type = 'table' AND name NOT LIKE 'sqlite_%'`)

@@ -19,8 +19,8 @@ var (
 	someTables = []string{markerTable, "orders", "sessions", "search_history"}
 )
 
-// These are the possible primary keys, written as the end of a CREATE TABLE statement. Every generated
-// table has all the columns that they mention.
+// These constants are primary key variants for generated tables, each written as the end of a CREATE TABLE
+// statement. Every generated table has all the columns that they mention.
 const (
 	integerKey      = ", PRIMARY KEY(id))"
 	otherIntegerKey = ", PRIMARY KEY(alt))"
@@ -104,9 +104,9 @@ func (s *schema) rename(t *table, name string) []string {
 	return statements
 }
 
-// rebuild returns statements that replace t with a copy that has the given primary key, as frameworks do
-// for migrations. They may run in one transaction or in several. If condition is not empty, only matching
-// rows are copied.
+// rebuild returns statements that replace table t with a copy that has the given primary key, as frameworks do
+// for migrations. The caller may run the statements in one transaction or in several. If condition is not
+// empty, only matching rows are copied.
 func (s *schema) rebuild(t *table, key, condition string) []string {
 	t.key = key
 	names := "id, alt, code, token"
@@ -169,7 +169,8 @@ func (s *schema) tuple(t *table, n int) string {
 }
 
 // write returns a statement that changes a few rows of t. It leaves most rows alone on purpose. Every change
-// sends the whole row to the consumers again, which would hide a bug that had lost the row.
+// sends the whole row to the consumers again. That would repair a row that a consumer had missed, and so hide
+// the bug.
 func (s *schema) write(t *table) string {
 	n := 1 + s.rng.IntN(t.serial)
 	switch s.rng.IntN(5) {

@@ -11,12 +11,12 @@ import (
 	"slices"
 	"strings"
 
-	_ "github.com/mattn/go-sqlite3" // the driver
+	_ "github.com/mattn/go-sqlite3" // registers the "sqlite3" driver
 )
 
 // Found is the result of comparing a database with a [Record].
 type Found struct {
-	Rows    int   // number of rows in the register table
+	Rows    int   // number of rows in the table "register", which gains one row per test commit
 	Missing []Key // rows that were committed but are absent
 	Phantom []Key // rows that are present, but were never logged or were logged as rolled back
 	Wrong   []Key // rows that are present with different content
@@ -36,8 +36,8 @@ func (f Found) Err() error {
 
 func firstFew(keys []Key) []Key { return keys[:min(5, len(keys))] }
 
-// Check compares the database at path with the record, row by row. It opens the file as an ordinary SQLite
-// client and changes no rows.
+// Check compares the table "register" in the database at path with the commits that the test writers logged,
+// row by row. It opens the file as an ordinary SQLite client and changes no rows.
 func (r *Record) Check(ctx context.Context, path string) (Found, error) {
 	rows, err := Rows(ctx, path)
 	if err != nil {
@@ -72,8 +72,8 @@ func (r *Record) Check(ctx context.Context, path string) (Found, error) {
 	return f, nil
 }
 
-// FindIn searches the database files at the given paths for the wanted rows. It returns the keys of the
-// rows that no file contains with the recorded content.
+// FindIn searches the database files at the given paths for the wanted rows. It returns the keys of the rows
+// that it does not find. A row counts as found only if its content matches the writer's log.
 func (r *Record) FindIn(ctx context.Context, want []Key, copies []string) ([]Key, error) {
 	left := slices.Clone(want)
 	for _, path := range copies {

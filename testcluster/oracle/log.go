@@ -40,7 +40,8 @@ func OpenLog(path string, worker int64) (*Log, error) {
 	return l, err
 }
 
-// Next returns the next unused sequence number. Numbers are never reused.
+// Next returns the sequence number for the next commit. It is higher than every number in the log, including
+// those of aborted commits.
 func (l *Log) Next() int64 { return l.next }
 
 // Intend records that row seq is about to be committed. The argument now is the time on the caller's clock.
@@ -98,11 +99,13 @@ type entry struct {
 type Note struct {
 	Key
 	CRC       uint32
-	Committed bool  // COMMIT returned successfully
-	Aborted   bool  // The transaction was rolled back. If Committed is false too, the outcome is unknown.
-	Intended  int64 // time just before the commit attempt, on the writer's clock
-	Done      int64 // time at which COMMIT returned; 0 if not recorded
-	Synced    int64 // time at which a later sync was acknowledged; 0 if none
+	Committed bool // COMMIT returned successfully
+	// Aborted is set if the transaction was rolled back. If neither Committed nor Aborted is set, the outcome
+	// is unknown.
+	Aborted  bool
+	Intended int64 // time just before the commit attempt, on the writer's clock
+	Done     int64 // time at which COMMIT returned; 0 if not recorded
+	Synced   int64 // time at which lsnode confirmed the commit as durable on a quorum; 0 if not confirmed
 }
 
 // Record is the combined content of the logs of several writers.
@@ -171,7 +174,7 @@ func (r *Record) read(path string) error {
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
-			return nil // end of file, possibly in the middle of a line
+			return nil // Any read error counts as the end of the file. An incomplete line is dropped.
 		}
 		if err := r.parseLine(&worker, strings.TrimSuffix(line, "\n")); err != nil {
 			return fmt.Errorf("read record of commits %s: %w", path, err)

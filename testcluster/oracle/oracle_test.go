@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// newFixture parses notes as the text of a commit log. It returns the resulting record and the path of a
+// newFixture parses the notes argument as the text of a commit log. It returns the parsed log and the path of a
 // new database that contains the given rows.
 func newFixture(t *testing.T, notes string, rows map[Key]string) (*Record, string) {
 	t.Helper()

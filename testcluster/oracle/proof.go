@@ -11,12 +11,12 @@ import (
 // can verify that it has received every change.
 const ProofTable = "proof"
 
-// Row maps column names to checksums of their values. NULL values are omitted, so adding a column does not
-// change existing rows.
+// Row maps column names to checksums of their values. NULL values are omitted, so a new column without a
+// default does not change the Row of existing data.
 type Row map[string]uint32
 
-// RowOf returns the checksums of values. The result is the same whether the values come from the SQLite
-// driver or from a JSON change event.
+// RowOf returns the checksum of each non-NULL value, by column name. Integers, UTF-8 text and blobs have the
+// same checksum whether they come from the SQLite driver or from a JSON change event.
 func RowOf(values map[string]any) Row {
 	row := Row{}
 	for column, value := range values {
@@ -35,7 +35,8 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	// Hash the sum again. Callers add up the checksums of all rows, and a plain sum would stay the same if two
-	// rows swapped the values of a column.
+	// Hash the total of the column checksums instead of returning it directly. Callers add up the results for
+	// all rows of a table. Without this hash, they could not detect that two rows had swapped the values of a
+	// column.
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

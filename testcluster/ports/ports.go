@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// first and last delimit the ports to choose from. They lie below Linux's ephemeral range, which starts at
-// 32768 by default. The kernel could give an ephemeral port to an outgoing connection while a test server is
-// down, and the server could then not bind it.
+// The constants first and last delimit the ports to choose from. They lie below Linux's ephemeral range, which
+// starts at 32768 by default. The kernel could give an ephemeral port to an outgoing connection while a test
+// server is down, and the server could then not bind it.
 const first, last = 10_000, 32_767
 
 // tries is the maximum number of random ports that Free tests.
@@ -58,8 +58,9 @@ func reserve(port int) (bool, error) {
 	return true, nil
 }
 
-// Free returns n ports on 127.0.0.1 that are currently unused for both TCP and UDP. No other caller
-// receives them while this process is running.
+// Free returns n ports on 127.0.0.1 that are currently unused for both TCP and UDP. The ports stay reserved
+// until this process exits. The reservation also applies to other test processes that have the same user and
+// temporary directory.
 func Free(n int) (ports []int, err error) {
 	for range tries {
 		if len(ports) == n {

@@ -37,8 +37,9 @@ func build(ctx context.Context, module, pkg string, flags []string) (string, err
 	if err := trackInputs(ctx, module, pkg); err != nil {
 		return "", err
 	}
-	// With "-exec echo", "go run" prints the binary's path instead of running it. A run that has to link prints
-	// a temporary path that is deleted on exit; the next run prints the cached path.
+	// With "-exec echo", "go run" prints the binary's path instead of running it. If the binary is not cached
+	// yet, that path is a temporary file, which "go run" deletes on exit. A second "go run" then prints the
+	// path in the build cache.
 	argv := slices.Concat([]string{"run", "-exec", "echo"}, ownTags(), flags, []string{pkg})
 	for range 2 {
 		out, err := goCommand(ctx, module, argv...)
@@ -69,7 +70,8 @@ func ownTags() []string {
 // lock serializes builds in one module directory across processes, so that they do not compile and link the
 // same code twice.
 func lock(ctx context.Context, module string) (unlock func(), err error) {
-	// Bypass package os, or "go test" would treat the whole directory as an input for its result cache.
+	// Do not open the directory with package os. "go test" would record that access, and any change in the
+	// directory would then invalidate its cached test results.
 	dir, err := unix.Open(module, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", module, err)
@@ -77,7 +79,8 @@ func lock(ctx context.Context, module string) (unlock func(), err error) {
 	for {
 		err := unix.Flock(dir, unix.LOCK_EX|unix.LOCK_NB)
 		if !errors.Is(err, unix.EWOULDBLOCK) && !errors.Is(err, unix.EINTR) {
-			// If the directory cannot be locked, proceed anyway; work may be duplicated.
+			// Either the lock is held now, or locking is not possible here. Proceed in both cases: without the
+			// lock, the only cost is duplicate work.
 			return func() { unix.Close(dir) }, nil
 		}
 		select {

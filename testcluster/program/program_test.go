@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// module creates a module with one command, ./say, that prints word.
+// module creates a Go module with one command, ./say, that prints the given word. It returns the module's
+// directory.
 func module(t *testing.T, word string) string {
 	t.Helper()
 	if testing.Short() {

@@ -40,8 +40,8 @@ var (
 type Faults struct {
 	Delay time.Duration // added before each request is handled
 
-	// Until, if not nil, delays requests until the channel is closed. They then reach the server even if the
-	// client has given up, as can happen on a real network.
+	// The Until channel, if not nil, holds back requests until it is closed. The requests then reach the server
+	// even if the client has given up, as can happen on a real network.
 	Until <-chan struct{}
 
 	// Answers lists error responses. With probability Rate, from 0 to 1, the proxy returns a random one of them
@@ -107,7 +107,7 @@ func StartProxyAt(l net.Listener, endpoint string, seed uint64, certificate *tls
 	}
 	p.server = &http.Server{Handler: p.handler(), ErrorLog: log.New(io.Discard, "", 0)}
 	go func() {
-		_ = p.server.Serve(l) // returns on Close
+		_ = p.server.Serve(l) // Serve returns when the proxy is closed
 		close(p.done)
 	}()
 	return p, nil
@@ -264,7 +264,7 @@ func (p *Proxy) modifyResponse(resp *http.Response) error {
 
 // writeError drains the request body, as a real server would, and responds with the given S3 error.
 func writeError(w http.ResponseWriter, r *http.Request, a Answer) {
-	_, _ = io.Copy(io.Discard, r.Body) // the client may have disconnected
+	_, _ = io.Copy(io.Discard, r.Body) // ignore errors: the client may have disconnected
 	text := fmt.Sprintf(`<?xml version="1.0" encoding="UTF-8"?><Error><Code>%s</Code><Message>injected</Message></Error>`,
 		a.Code)
 	w.Header().Set("Content-Type", "application/xml")
@@ -302,7 +302,7 @@ var errCut = errors.New("connection is cut")
 type countedBody struct {
 	io.ReadCloser
 	add  func(n int64)
-	left *int64 // bytes remaining before the cut; nil means no limit
+	left *int64 // bytes that may still be read before Read returns an error; nil means no limit
 }
 
 func (b *countedBody) Read(p []byte) (int, error) {

@@ -40,7 +40,7 @@ type Server struct {
 	binary, dir, address string
 
 	mu      sync.Mutex
-	process *process // nil while stopped; guarded by mu
+	process *process // nil after Stop or Kill; guarded by mu
 }
 
 type process struct {
@@ -72,8 +72,8 @@ func MakeBucket(dir string) error {
 	return nil
 }
 
-// Argv returns the command line that serves the bucket created by [MakeBucket] at address, for callers that
-// start the process themselves.
+// Argv returns the command line of an S3 server that listens at address. The server uses the bucket that
+// [MakeBucket] created under dir. Argv is for callers that start the process themselves.
 func Argv(binary, address, dir string) []string {
 	argv := []string{binary, "--port", address, "--access", AccessKey, "--secret", SecretKey, "--region", Region,
 		"--health", healthPath, "posix"}
@@ -133,7 +133,7 @@ func (s *Server) Restart(ctx context.Context) error {
 	}
 	p := &process{cmd: cmd, exited: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // any failure shows in the server's log
+		_ = cmd.Wait() // ignore the exit status: the server writes its errors to its log
 		close(p.exited)
 	}()
 	s.mu.Lock()

@@ -27,7 +27,7 @@ func (u unit) text() string {
 	return text.String()
 }
 
-// printed parses the output of "lsnode sql --json", which is one or more arrays of results.
+// printed parses the output of "lsnode sql --json", which is a sequence of JSON arrays of results.
 func (c client) printed(stdout io.Reader) (all []result) {
 	d := json.NewDecoder(stdout)
 	d.UseNumber()
@@ -44,7 +44,7 @@ func (c client) printed(stdout io.Reader) (all []result) {
 	return all
 }
 
-// file runs the statements u as a script on the standard input of "lsnode sql".
+// file passes the statements to "lsnode sql" as a script on standard input.
 func (c client) file(u unit) (o outcome) {
 	var stdout, stderr bytes.Buffer
 	cmd := c.command()
@@ -56,9 +56,9 @@ func (c client) file(u unit) (o outcome) {
 	return o
 }
 
-// terminal pastes the statements u into an interactive "lsnode sql" on a pseudoterminal. Errors cannot be
-// told apart from other output there, so the outcome's failure field holds everything that the terminal has
-// shown.
+// terminal pastes the statements into an interactive "lsnode sql" on a pseudoterminal. A terminal mixes error
+// messages with all other output. The function therefore returns the entire screen output as the error text,
+// even if no statement failed.
 func (c client) terminal(u unit) outcome {
 	screen, device := c.openTerminal()
 	defer screen.Close()
@@ -75,7 +75,7 @@ func (c client) terminal(u unit) outcome {
 		}
 	}
 	go func() { _, _ = screen.WriteString(strings.ReplaceAll(u.text()+".quit\n", "\n", "\r")) }()
-	if _, err := io.Copy(&shown, screen); os.IsTimeout(err) { // any other error means that the process has exited
+	if _, err := io.Copy(&shown, screen); os.IsTimeout(err) { // any error but a timeout means that the process has exited
 		c.t.Fatalf("the shell did not exit: %.2000q", &shown)
 	}
 	_ = cmd.Wait() // the exit status of an interactive session does not reflect its statements

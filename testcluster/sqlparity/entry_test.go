@@ -25,8 +25,8 @@ type client struct {
 	setup    string // shell commands that set the foreign key mode of the current script
 }
 
-// request sends an HTTP request below the database's URL, and returns the response body. If body is nil,
-// the method is GET.
+// request sends an HTTP request to /db/NAME/ followed by path, and returns the status and the response body. It
+// uses GET if body is nil, and otherwise POSTs body as JSON.
 func (c client) request(path string, body any) (status int, response []byte) {
 	c.t.Helper()
 	method, text := http.MethodGet, []byte(nil)
@@ -47,7 +47,7 @@ func (c client) request(path string, body any) (status int, response []byte) {
 	return resp.StatusCode, response
 }
 
-// post sends a request that must get status 200, and returns a decoder for the response.
+// post sends body as JSON and returns a decoder for the response. It fails the test unless the status is 200.
 func (c client) post(path string, body any) *json.Decoder {
 	c.t.Helper()
 	status, response := c.request(path, body)
@@ -93,7 +93,7 @@ func (c client) resultOf(r *hrana.StmtResult) result {
 	return converted
 }
 
-// closeStream closes a Hrana stream, which rolls back its transaction.
+// closeStream closes a session of the Hrana (libSQL) protocol, which rolls back any open transaction.
 func (c client) closeStream(baton string) {
 	c.post("v3/pipeline", hrana.Pipeline{Baton: baton, Requests: []hrana.Request{{Type: "close"}}})
 }
@@ -122,8 +122,8 @@ func (c client) pipeline(u unit) (o outcome) {
 	return o
 }
 
-// cursor sends the statements to the Hrana (libSQL protocol) cursor endpoint. It splits them into two
-// requests on one session, so that a transaction spans both.
+// cursor sends the statements to the Hrana (libSQL protocol) cursor endpoint. It splits multiple statements
+// into two requests on one session, so that a transaction can span both.
 func (c client) cursor(u unit) (o outcome) {
 	var head struct{ Baton string }
 	for _, part := range []unit{u[:len(u)/2], u[len(u)/2:]} {
@@ -234,7 +234,8 @@ func (c client) plainRows(rows [][]any) [][]any {
 	return rows
 }
 
-// exec calls lsnode_exec in the sqlite3 shell, on the follower's replica.
+// exec runs one statement through the SQL function lsnode_exec. It calls that function in the sqlite3 shell, on
+// the follower's replica.
 func (c client) exec(u unit) outcome {
 	call := statement{"SELECT lsnode_exec(?" + strings.Repeat(", ?", len(u[0].args)) + ")", append([]any{u[0].sql}, u[0].args...)}
 	return runShell(c.t, c.node.DB(c.database), ".load "+c.library+"\n"+c.setup, unit{call})

@@ -75,7 +75,7 @@ func startCluster(t *testing.T) *testcluster.Cluster {
 	if _, err := exec.LookPath("sqlite3"); err != nil {
 		t.Skip("the sqlite3 shell is not installed")
 	}
-	// The long limits keep a slow machine from aborting transactions.
+	// The one-minute --sql-idle and --sql-time limits keep lsnode from aborting transactions on a slow machine.
 	o := testcluster.Options{Size: 2, Dir: t.TempDir(), Accounts: 2,
 		Args: []string{"--extension", "--timing", "wan", "--sql-idle", "1m", "--sql-time", "1m"}}
 	for _, e := range entryPoints {
@@ -130,8 +130,8 @@ func TestSameAsSQLite(t *testing.T) {
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	// Enable foreign keys in the sqlite3 shell, as lsnode does by default. The SQL function lsnode_exec
-	// follows its caller's setting instead, so it is tested with foreign keys both on and off.
+	// Enable foreign keys in the sqlite3 shell, as lsnode does by default. The SQL function lsnode_exec follows
+	// its caller's setting instead, so test it with foreign keys on for even seeds and off for odd seeds.
 	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""
@@ -173,8 +173,8 @@ func checkScript(c client, e entryPoint, seed uint64) {
 	}
 }
 
-// compare describes the first difference between two outcomes of u, or returns "". If counts is set, it
-// also compares the numbers of changed rows.
+// compare describes the first difference between the actual and the expected outcome of a group of statements.
+// It returns "" if there is none. If the counts argument is true, it also compares the numbers of changed rows.
 func compare(u unit, got, want outcome, counts bool) string {
 	if (got.failure == "") != (want.failure == "") || !strings.Contains(got.failure, want.failure) || len(got.results) != len(want.results) {
 		return fmt.Sprintf("got %d results and error %q, want %d and %q", len(got.results), got.failure, len(want.results), want.failure)

@@ -26,7 +26,8 @@ func (s statement) inline() string {
 	return text.String()
 }
 
-// changesRows reports whether SQLite defines the number of changed rows for the statement.
+// changesRows reports whether the statement is an INSERT, UPDATE or DELETE. SQLite counts changed rows only for
+// those.
 func (s statement) changesRows() bool {
 	verb, _, _ := strings.Cut(s.sql, " ")
 	return verb == "INSERT" || verb == "UPDATE" || verb == "DELETE"
@@ -73,7 +74,8 @@ type generator struct {
 
 func pick[T any](g generator, options ...T) T { return options[g.IntN(len(options))] }
 
-// stmt returns a statement in which each ~ is replaced by the prefix.
+// stmt returns a statement in which each ~ is replaced by the generator's prefix for table, index and trigger
+// names.
 func (g generator) stmt(sql string, args ...any) statement {
 	return statement{strings.ReplaceAll(sql, "~", g.prefix), args}
 }
@@ -107,7 +109,7 @@ func (g generator) blob() []byte {
 
 func (g generator) value() any { return pick[any](g, nil, g.integer(), g.real(), g.text(), g.blob()) }
 
-// schema returns the statements that create the script's tables.
+// schema returns the statements that create the script's tables, index and triggers.
 func (g generator) schema() (all []statement) {
 	for _, sql := range []string{
 		`CREATE TABLE ~parent(id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, v, n INTEGER CHECK(n >= 0))`,
@@ -155,8 +157,8 @@ func (g generator) statement() statement {
 	return g.stmt("SELECT ?, ?, ?", g.value(), g.value(), g.value())
 }
 
-// script returns the schema statements followed by the given number of random statement groups (units). If
-// single is set, every group has one statement.
+// script returns a list of statement groups: one for each schema statement, and then the given number of random
+// groups. If the single argument is true, every group has one statement.
 func (g generator) script(units int, single bool) (all []unit) {
 	for _, s := range g.schema() {
 		all = append(all, unit{s})
@@ -178,7 +180,8 @@ func (g generator) script(units int, single bool) (all []unit) {
 	return all
 }
 
-// contents returns queries whose results are the complete state of the script's objects.
+// contents returns queries that read the schema and the rows of the script's tables, and check the database's
+// integrity.
 func (g generator) contents() (all unit) {
 	for _, sql := range []string{
 		"SELECT type, name, sql FROM sqlite_schema WHERE name GLOB '~*' ORDER BY name",

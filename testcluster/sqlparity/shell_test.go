@@ -20,17 +20,20 @@ type result struct {
 // that stopped the group.
 type outcome struct {
 	results []result
-	failure string // "" if every statement succeeded
+	// failure is the error text, or "" if every statement succeeded. For a session on a terminal, it starts out
+	// as the entire screen output, even without an error.
+	failure string
 }
 
 var (
 	// quotedValue matches one value, and the separator after it, in the output of the shell's quote mode.
 	quotedValue = regexp.MustCompile(`^('(?:[^']|'')*'|X'[0-9a-fA-F]*'|[^,\n']+)([,\n])`)
-	// shellError extracts SQLite's message from the shell's report.
+	// shellError extracts SQLite's error message from the standard error of the sqlite3 shell.
 	shellError = regexp.MustCompile(`error near line \d+: (.*?)(?: \(\d+\))?\n`)
 )
 
-// runShell runs the statements u in the sqlite3 shell on the database at path, after the commands in setup.
+// runShell opens the database at path in the sqlite3 shell. It runs the setup commands and then the given
+// statements, and stops at the first error.
 func runShell(t *testing.T, path, setup string, u unit) (o outcome) {
 	t.Helper()
 	const marker = "end of statement"

@@ -16,7 +16,7 @@ import (
 // ErrMissing is returned by [Start] if sshd is not installed.
 var ErrMissing = errors.New("no sshd here: install openssh-server")
 
-// Server is an SSH server.
+// Server is an OpenSSH server for tests. It starts one sshd process per connection.
 type Server struct {
 	binary, dir, user string
 	listener          *net.TCPListener
@@ -50,7 +50,7 @@ func Start(dir, command string) (*Server, error) {
 	return s, nil
 }
 
-// findSSHD returns the absolute path of sshd. sshd refuses to start if it is invoked by a relative path.
+// findSSHD returns the absolute path of sshd, which can refuse to start if it is invoked by a relative path.
 func findSSHD() (string, error) {
 	for _, name := range []string{"sshd", "/usr/sbin/sshd", "/usr/local/sbin/sshd"} {
 		if path, err := exec.LookPath(name); err == nil {
@@ -88,7 +88,7 @@ func (s *Server) serve(conn *net.TCPConn) {
 	if err != nil {
 		return // the client sees its connection closed
 	}
-	_ = cmd.Wait() // any failure shows in the server's log
+	_ = cmd.Wait() // ignore the exit status: sshd writes its errors to its log
 	s.mu.Lock()
 	delete(s.serving, cmd.Process.Pid)
 	s.mu.Unlock()
@@ -129,11 +129,11 @@ func (s *Server) Accepted() int {
 	return s.accepted
 }
 
-// Kill kills the processes of all connections.
+// Kill sends SIGKILL to the sshd process group of each open connection.
 func (s *Server) Kill() { s.signal(syscall.SIGKILL) }
 
-// Freeze suspends the processes of all current connections with SIGSTOP, so that they stop responding. They
-// can still be killed.
+// Freeze sends SIGSTOP to the sshd process group of each open connection, so that those connections stop
+// responding. The processes can still be killed.
 func (s *Server) Freeze() { s.signal(syscall.SIGSTOP) }
 
 func (s *Server) signal(sig syscall.Signal) {
@@ -144,7 +144,7 @@ func (s *Server) signal(sig syscall.Signal) {
 	}
 }
 
-// Stop kills all connections, and closes new ones until Resume.
+// Stop kills all open connections. The server then closes each new connection until [Server.Resume] is called.
 func (s *Server) Stop() {
 	s.setStopped(true)
 	s.Kill()
@@ -159,7 +159,7 @@ func (s *Server) setStopped(stopped bool) {
 	s.stopped = stopped
 }
 
-// Close shuts down the server and waits for its processes to exit.
+// Close shuts down the server and waits until the sshd processes that it started have exited.
 func (s *Server) Close() error {
 	s.Stop()
 	err := s.listener.Close()

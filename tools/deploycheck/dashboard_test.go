@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 )
 
-// exposed returns a promqltest load command for three nodes that each export the metrics in
+// exposed returns a promqltest "load" command with sample metrics for three nodes. The samples are based on
 // testdata/scrape.txt. The first node is the primary.
 func exposed(t *testing.T) string {
 	t.Helper()

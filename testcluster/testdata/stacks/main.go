@@ -14,6 +14,8 @@ import (
 )
 
 func open() (*sql.DB, error) {
+	// The test replaces the marker below with the first Go code block of docs/applications.md.
+	//
 	// SNIPPET go 0
 	return db, err
 }
