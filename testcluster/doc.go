@@ -1,6 +1,6 @@
-// Package testcluster runs real lsnode processes together with real applications and injects faults: it
-// kills and suspends processes, partitions the network, fills disks and cuts power. Like a user, it
-// interacts with lsnode only through the command line and the HTTP status.
+// Package testcluster runs real lsnode processes together with real applications and injects faults: it kills
+// and suspends processes, partitions the network, fills disks and cuts power. Like a user, it controls lsnode
+// through the command line and signals, and observes it through the HTTP status and the files that it writes.
 //
 //	Cluster ── Start, Kill, Stop ──▶ Node: one lsnode process, its data directory, its log
 //	   │                                │
@@ -11,20 +11,19 @@
 //	                               ▲
 //	                            oracle: an external record of the commits
 //
-// The checks do not trust what lsnode reports about itself. A separate process reads the raw pages and the
-// rows of every replica, and the rows are checked against the record of every commit that an application
-// saw succeed. Passing integrity_check is not enough, and every commit lost in a failover must be found in
-// quarantine.
+// The checks do not trust what lsnode reports about itself. A separate process reads the raw pages and the rows
+// of every replica. The rows are checked against the record of every commit that an application saw succeed.
+// Passing integrity_check is not enough, and every commit lost in a failover must be found in quarantine.
 //
-// Archives are stored on a real S3 server (package s3server) or in a directory. A restored database is
-// compared with the record and the replicas in the same way.
+// Archives are stored on a real S3 server (package s3server) or in a directory. A restored database is compared
+// with the record and the replicas in the same way.
 //
-// Package chaos injects these faults at random and records the run. Package chaos/life runs a cluster
-// through scenarios of operator actions.
+// Package chaos injects these faults at random and records the run. Package chaos/life runs a cluster through
+// scenarios of operator actions.
 //
-// Package testcluster does not depend on package testing, because the demo, the benchmark and the chaos
-// runs use it too. The nodes and services that it starts die with the calling process. Every polling loop
-// has a timeout or a context. [Cluster.Close] removes the networks and mounts that the cluster created.
+// Package testcluster does not depend on package testing, because the demo, the benchmark and the chaos runs
+// use it too. The nodes and services that it starts die with the calling process. Every polling loop has a
+// timeout or a context. [Cluster.Close] removes the networks and mounts that the cluster created.
 //
 // By default the tests run in a short form; set LSNODE_LONG=1 for more rounds and the slow tests. Set
 // LSNODE_BIN to test an existing binary instead of one built from this tree.

@@ -25,8 +25,8 @@ type Entry struct {
 	Path     string `json:"path,omitempty"` // path of the database on that node
 	// Epoch is the last epoch in which the node had written to this database's transaction log.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// From is the last position that the node shares with the cluster. To is the last position that the node
-	// had logged.
+	// From is the last position that the node shares with the cluster. To is the last position in the node's
+	// transaction log.
 	From string `json:"from"`
 	To   string `json:"to"`
 	// Logged counts the commits that lsnode had captured in its transaction log. Uncaptured counts those that
@@ -35,15 +35,15 @@ type Entry struct {
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
-	// Begun and Ended are when the first and the last of the logged commits were
-	// captured, by this node's clock; zero if none was logged.
+	// Begun and Ended give the time span of the quarantined commits that are in the node's transaction log, by
+	// that node's clock. They are zero if the log has none of these commits, or if the time is unknown.
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
-	// Written is the last modification time of the database's WAL, and so the latest possible time of an
-	// uncaptured commit. It is zero if Uncaptured is 0.
+	// Written is the last modification time of the database's WAL. It is the latest possible time of the
+	// commits that never reached lsnode's transaction log. It is zero if there are no such commits.
 	Written time.Time `json:"written,omitzero"`
 	Found   time.Time `json:"found"`
-	File    string    `json:"file"` // name of the copy in the entry's directory
+	File    string    `json:"file"` // name of the database copy in the entry's directory
 }
 
 // Commits returns the number of commits in the entry. Unless Exact is set, it is an estimate and usually too
@@ -58,8 +58,8 @@ type pageSource interface {
 	ReadPage(no uint32, buf []byte) error
 }
 
-// Dir is a node's quarantine directory. Several processes may read and modify it concurrently, whether or
-// not the node is running, because entries are added and removed atomically.
+// Dir is a node's quarantine directory. Entries are added and removed atomically, so other processes may list,
+// export and drop them whether or not the node is running.
 type Dir struct {
 	Path string
 }
@@ -173,7 +173,8 @@ func (q Dir) Commits() (map[string]int, error) {
 	return sums, err
 }
 
-// writePages writes pages to a new file as an ordinary, unfenced database, and fsyncs it.
+// writePages writes pages to a new file and fsyncs it. The file is an ordinary, writable SQLite database, even
+// if the pages come from a read-only replica.
 func writePages(path string, pages pageSource, pageSize uint32) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -40,8 +40,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		// Leave askErr out of the message. Its text says "nothing was changed", which describes the survival
-		// query and would mislead the client about its commit.
+		// Leave askErr out of the message. It says "nothing was changed" about the failed attempt to ask the
+		// primary, but the client would read that as a statement about its commit.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,
@@ -50,8 +50,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	return nil
 }
 
-// survived reports whether the commit at the given position, made by an earlier primary, is part of this
-// primary's history. Before returning true, it waits until the commit is durable on a quorum.
+// survived reports whether the commit at the given position is part of this primary's history, and so was not
+// lost in a failover. Before returning true, it waits until the commit is durable on a quorum.
 func (s *Service) survived(ctx context.Context, name string, at walstream.Position) (bool, error) {
 	if s.writable(false) == nil {
 		return false, errRefused

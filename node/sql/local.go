@@ -18,9 +18,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's session as primary, or nil if a request may not write now. The parameter
-// open says that the request continues an open transaction. Only such requests may write while the primary
-// role is being handed over.
+// writable returns this node's session as primary, or nil if a request may not write now. While the primary
+// role is being handed over, a request may write only if it continues an open transaction, as the argument
+// indicates.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -34,12 +34,11 @@ func (s *Service) termActive(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
 
-// runLocal runs a request in this node's SQL worker. The parameter open says that the request continues a
-// transaction.
+// runLocal runs a request in this node's SQL worker process. The open argument is true if the request continues
+// a transaction.
 //
-// It returns errRefused, so that the caller can try another node, if the worker is unavailable. It also does
-// so on a node that is not the writable primary, if the request needs the primary or the node lacks the
-// database.
+// It returns errRefused if the request had no effect and the caller should try another node. For example, the
+// worker may be unavailable, the request may need the primary, or a follower may lack the database.
 func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*outcome, error) {
 	term, d := s.writable(open), s.Databases.Known(q.Database)
 	if d == nil && term != nil {
@@ -91,9 +90,11 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	return out, nil
 }
 
-// workerError converts an error of [worker.Worker.Run]. It returns errRefused if the pipeline can safely be
-// retried. Otherwise, if the pipeline was allowed to write (mayWrite), it returns err, which the caller
-// reports as an unknown outcome.
+// workerError converts an error of [worker.Worker.Run] into one of three results:
+//   - errRefused, which causes a retry, if the pipeline did not run, or if it could not write and the node
+//     killed the worker on purpose
+//   - err itself, which is reported as an unknown outcome, if the pipeline may have written
+//   - a READ_FAILED error otherwise
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
@@ -132,9 +133,11 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 	return pos
 }
 
-// Drain prepares for handing the primary role over. It waits until open transactions finish, drainTimeout
-// passes or ctx is canceled, and then kills the worker. Finally it waits briefly until the positions of the
-// last commits are known, because the next primary can confirm a commit only by its position.
+// Drain stops client SQL before this node gives up the primary role. It waits for open transactions, until
+// drainTimeout passes or ctx is canceled. It then kills the SQL worker process.
+//
+// Finally it waits briefly for requests that have just committed to look up their commit's position. They need
+// that position to ask the next primary whether the commit survived.
 func (s *Service) Drain(ctx context.Context) {
 	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -144,11 +147,13 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
-// captureWait limits how long Drain waits for the positions of the last commits.
+// captureWait limits how long Drain waits for requests that have just committed to look up their commit's
+// position.
 const captureWait = 250 * time.Millisecond
 
 // Forget makes the SQL worker close its idle connections to the database file at path.
 func (s *Service) Forget(ctx context.Context, path string) error { return s.worker.Forget(ctx, path) }
 
-// Kill kills the SQL worker immediately. It is called before the databases are fenced (closed to writes).
+// Kill kills the SQL worker process immediately. The node calls it at the end of its term as primary, before it
+// makes the databases read-only.
 func (s *Service) Kill() { s.worker.Kill() }

@@ -19,7 +19,7 @@ type outcome struct {
 	rows io.ReadCloser // replaces body if the response is streamed from the worker or another node
 	// length is the length of the response, or -1 for a cursor or dump, which is sent as it is produced.
 	length int
-	at     walstream.Position // database position that the response reflects; zero if unknown
+	at     walstream.Position // position to report to the client as its bookmark; zero if unknown
 	// confirm blocks until the commit is as durable as requested. It is nil if nothing was committed.
 	confirm func(ctx context.Context) error
 }
@@ -35,8 +35,11 @@ func (o *outcome) discard() {
 // handle).
 const maxBatonPrefix = 512
 
-// answer converts o to the response for the client. It fills in the replication index, except in the rows of
-// a streamed cursor or dump. If stream is false, it reads a streamed response of known length into memory.
+// answer converts o to the response for the client. It replaces the placeholder in each replication_index field
+// with the transaction ID of o's position. A cursor or dump of unknown length is passed through unchanged.
+//
+// Any other large response is passed on as a reader if the stream argument is true, and is read into memory
+// otherwise.
 func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	a := api.SQLAnswer{At: o.at}
 	if o.length < 0 {
@@ -48,7 +51,9 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	switch {
 	case o.rows != nil && stream:
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		start, err := in.Peek(maxBatonPrefix) // A streamed response is always longer than this.
+		// Peek does not hit the end of the response, because only responses far longer than maxBatonPrefix are
+		// streamed.
+		start, err := in.Peek(maxBatonPrefix)
 		if err != nil {
 			o.discard()
 			return a, fmt.Errorf("read response: %w", err)
@@ -86,7 +91,8 @@ type replacer struct {
 	io.Closer
 	in      *bufio.Reader
 	was, is []byte
-	pending []byte // the part of the replacement text that Read has not returned yet
+	// pending is the rest of a replacement that Read has started to return.
+	pending []byte
 }
 
 // Read implements [io.Reader].
@@ -105,7 +111,8 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 			continue
 		case at > 0:
 			text = text[:at]
-		case err == nil: // Hold back the last bytes, because they may be the start of an occurrence.
+		// Hold back the last bytes. Together with the next input, they may form the string to be replaced.
+		case err == nil:
 			text = text[:len(text)-len(r.was)+1]
 		case err != io.EOF || len(text) == 0:
 			return n, err

@@ -19,7 +19,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// The replacer finds an occurrence even if it is split across reads, and passes read errors on.
+// The replacer finds the string to replace even if it is split across reads. It also passes read errors on.
 func TestReplacer(t *testing.T) {
 	for _, text := range []string{"", "ab", "abc", "abcabc", "aabcab", strings.Repeat("xabcab", 100) + "abc"} {
 		for _, in := range []io.Reader{strings.NewReader(text), iotest.OneByteReader(strings.NewReader(text))} {
@@ -65,7 +65,8 @@ func TestLargeForwardedResponse(t *testing.T) {
 	}
 }
 
-// isUnknown reports whether Service.Do reports err as OUTCOME_UNKNOWN, without a retry.
+// isUnknown reports whether err is the kind of error that Service.Do turns into OUTCOME_UNKNOWN instead of
+// retrying.
 func isUnknown(err error) bool {
 	_, rejected := errors.AsType[*api.SQLError](err)
 	return err != nil && !rejected && !errors.Is(err, errRefused)
@@ -84,7 +85,8 @@ func TestWorkerError(t *testing.T) {
 	}
 }
 
-// Retained responses have a memory limit, and a commit whose response was dropped is not run again.
+// The primary stores its responses to forwarded writes only up to a memory limit. A node that asks again for a
+// discarded response gets an unknown outcome, so it does not repeat the write.
 func TestRetainedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Service{peerRequests: map[string]*peerRequest{}}

@@ -30,25 +30,27 @@ import (
 //	POST /cancel  like /again, but interrupts the pipeline first; earlier versions treat it as /again
 //	GET  /keeps   reports whether a commit is part of this primary's history
 //
-// The primary sends a pipeline's response body first, then waits for a quorum, and reports a failure in an
-// HTTP trailer. The forwarding node thus knows the commit's position even if the primary dies while
-// waiting.
+// The primary sends the response body first and then waits for a quorum. It reports a failed wait in an HTTP
+// trailer. The forwarding node thus knows the commit's position even if the primary dies while waiting.
 //
-// A body longer than [worker.MaxChunk] is not buffered on either node. The primary therefore waits for the
-// quorum first, and says so in a header. Earlier versions neither send nor read that header.
+// The forwarding node does not buffer a body longer than [worker.MaxChunk], so a trailer would reach it too
+// late. For such a body, the primary waits for the quorum first and then sets the Lsnode-Confirmed header.
+// Earlier versions neither send nor read that header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
 const (
-	headerAt     = "Lsnode-At"     // bookmark of the database state that the response reflects
+	headerAt     = "Lsnode-At"     // position to report to the client, encoded as a bookmark
 	headerLength = "Lsnode-Length" // length of the body
-	// Set if the pipeline committed. Unless headerConfirmed is also set, the forwarding node must wait for the
-	// HTTP trailer to learn whether the commit is durable.
+	// headerCommitted is set on a response if the forwarded SQL committed a transaction. Whether that commit is
+	// durable is reported separately: by headerConfirmed, or else by the HTTP trailer.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
-	headerConfirmed   = "Lsnode-Confirmed"   // The commit is already durable, so the trailer will be empty.
-	headerRows        = "Lsnode-Rows"        // The body is a cursor's rows or a dump, streamed as it is produced.
-	headerCode        = "Lsnode-Code"        // error code of a request that had no effect
+	// headerConfirmed is set on a response if its commit is already durable, so that the receiver need not wait
+	// for an HTTP trailer.
+	headerConfirmed = "Lsnode-Confirmed"
+	headerRows      = "Lsnode-Rows" // The body is a cursor's rows or a dump, streamed as it is produced.
+	headerCode      = "Lsnode-Code" // error code of a request that had no effect
 )
 
 const (
@@ -56,8 +58,8 @@ const (
 	drainTimeout = 2 * time.Second
 	// interruptWait is the timeout for asking another node to cancel a forwarded request.
 	interruptWait = time.Second
-	// stallTimeout is how long another node may stop reading a streamed response. It exceeds the time that the
-	// HTTP API allows its clients.
+	// stallTimeout limits how long another node may pause while it reads a streamed response. That node passes
+	// the response on to its client, so the limit exceeds the HTTP API's write timeout.
 	stallTimeout = time.Minute
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
@@ -133,12 +135,12 @@ func (s *Service) cancel(number string) {
 	}
 }
 
-// runOnce calls the run callback unless the request number is already known. For a known number, it waits for
-// that request and returns its outcome. A successful request that committed nothing is forgotten, because it
-// is safe to repeat.
+// runOnce keeps a forwarded request from taking effect twice. The first call with a request number calls the
+// run callback. Later calls with that number wait for the first and return its outcome. If a request succeeds
+// without committing, its number is forgotten, because repeating it is harmless.
 //
-// If the callback is nil, an unknown number is recorded as refused, so that a delayed copy of the request is
-// not executed.
+// With a nil callback, runOnce only looks up the outcome. For an unknown number it returns errRefused and
+// remembers that result, so the request does not run if it arrives late.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	// The request must outlive its connection, because the sender may reconnect and ask for the result.
 	ctx := context.Background()
@@ -168,7 +170,7 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	switch {
 	case err != nil || out.rows == nil:
 		h.out, h.err = out, err
-	case !repeatable: // A streamed body cannot be sent twice.
+	case !repeatable: // A streamed body cannot be sent again if the sender reconnects.
 		h.err = errResponseGone
 	}
 	if repeatable {
@@ -220,7 +222,8 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	}
 }
 
-// writeStreamed writes the response to a forwarded request whose body is still in the worker.
+// writeStreamed responds to a forwarded request by streaming the result from the SQL worker process. If the
+// request committed, it first waits until the commit is durable.
 func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 	defer out.discard()
 	if out.confirm != nil {
@@ -240,7 +243,7 @@ func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 	conn, chunk := http.NewResponseController(w), make([]byte, worker.MaxChunk)
 	for {
 		n, err := out.rows.Read(chunk)
-		_ = conn.SetWriteDeadline(time.Now().Add(stallTimeout)) // The server clears it after the response.
+		_ = conn.SetWriteDeadline(time.Now().Add(stallTimeout)) // The HTTP server clears the deadline after the response.
 		if _, writeErr := w.Write(chunk[:n]); writeErr != nil || err != nil && err != io.EOF {
 			panic(http.ErrAbortHandler) // abort, so that the truncated body does not look complete
 		}
@@ -368,7 +371,8 @@ func (s *Service) whileAlive(ctx context.Context, node string) (context.Context,
 	}
 }
 
-// roundTrip sends one request and reads the response, except for its trailer.
+// roundTrip sends one request to another node and parses the response. It leaves a streamed body and the HTTP
+// trailer unread.
 func (s *Service) roundTrip(ctx context.Context, node, path string, v url.Values, body []byte) (*outcome, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+node+path+"?"+v.Encode(), bytes.NewReader(body))
 	if err != nil {
@@ -381,8 +385,8 @@ func (s *Service) roundTrip(ctx context.Context, node, path string, v url.Values
 	return readOutcome(resp)
 }
 
-// readOutcome parses a peer's response. If the request committed, the outcome's confirm function reads the
-// trailer.
+// readOutcome parses another node's response to a forwarded request. If the request committed, the caller must
+// call the result's confirm function to learn whether the commit is durable.
 func readOutcome(resp *http.Response) (out *outcome, err error) {
 	out = new(outcome)
 	defer func() {

@@ -15,14 +15,15 @@ const (
 	smallRequest = 16 << 10
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64
-	// decodingBudget limits the estimated memory, in bytes, for decoding all large requests in the worker. A
-	// request that alone exceeds it runs without other large requests.
+	// decodingBudget limits the estimated memory, in bytes, that the SQL worker uses to decode concurrent large
+	// requests. A request that needs more reserves the whole budget. Requests that continue a transaction are
+	// not counted.
 	decodingBudget = 64 << 20
 )
 
-// decodingCost estimates the memory needed to decode a request, or returns 0 if the request is small. It
-// rejects a request with so many values that they would exceed both decodingBudget and the configured memory
-// limit.
+// decodingCost estimates the memory, in bytes, needed to decode a request. It returns 0 for a small request. It
+// returns an error if the decoded JSON values would need more memory than both decodingBudget and the memory
+// argument allow.
 func decodingCost(body []byte, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil
@@ -35,9 +36,9 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 	return 2*int64(len(body)) + values*bytesPerValue, nil
 }
 
-// reserve blocks until the worker has enough memory to decode a pipeline, for at most primaryTimeout. A
-// pipeline that continues a transaction (open) does not wait, because the running requests may be waiting for
-// that transaction's lock.
+// reserve sets aside the memory that the SQL worker process needs to decode a large request. It waits up to
+// primaryTimeout for that memory. A request that continues an open transaction reserves nothing and does not
+// wait, because the running requests may be waiting for that transaction's lock.
 func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
 	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
 	if cost == 0 || open {

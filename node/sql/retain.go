@@ -17,7 +17,8 @@ const (
 )
 
 // errResponseGone is returned to a node that asks again for the response to a forwarded request, if the
-// response was not retained. That node reports the outcome as unknown, and does not repeat the request.
+// response was not retained. If the request was allowed to write, that node reports the outcome as unknown and
+// does not repeat it.
 var errResponseGone = errors.New("the connection to the primary broke, and the primary no longer has the response")
 
 // responseGone is the placeholder in Service.peerRequests for a finished request whose response was dropped
@@ -32,8 +33,10 @@ var responseGone = func() *peerRequest {
 // sender reconnects.
 type retained struct {
 	requests []retainedRequest
-	dropped  int // The responses of requests[:dropped] have been dropped.
-	bytes    int // approximate memory of the responses that have not been dropped
+	// dropped counts the oldest requests whose responses have been discarded to save memory.
+	dropped int
+	// bytes is the approximate memory used by the responses that are stored for these requests.
+	bytes int
 }
 
 type retainedRequest struct {

@@ -23,11 +23,11 @@ type rawPipeline struct {
 // endsTransaction matches the usual spellings of a statement that ends a transaction.
 var endsTransaction = regexp.MustCompile(`(?i)^\s*(COMMIT|END|ROLLBACK)(\s+TRANSACTION)?[\s;]*$`)
 
-// splitAfterTransaction divides a pipeline after its first COMMIT or ROLLBACK. It returns false if no request
-// follows that statement.
+// splitAfterTransaction divides a pipeline (a client's list of SQL requests) after the first request that is a
+// COMMIT or ROLLBACK. It returns false if there is no such request, or if no other follows it.
 //
 // A read-only transaction on a follower must be continued there, but a write that follows it must run on the
-// primary. A stream behaves the same whether its requests arrive in one pipeline or in two, so each part can
+// primary. A client's requests behave the same whether they arrive in one pipeline or in two, so each part can
 // be routed separately. A batch is never divided, because its steps can depend on each other.
 func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 	if json.Unmarshal(body, &first) != nil {
@@ -50,8 +50,9 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs two pipelines in one stream, and returns a single streamed response with the results of
-// both. If the first response is large, it stays in the SQL worker while the second pipeline runs.
+// doInParts runs the two parts of a split pipeline in order, in the same client session. It returns a single
+// streamed response with the results of both. If the first response is large, it stays in the SQL worker while
+// the second part runs.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
@@ -64,7 +65,9 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	if err != nil {
 		return none, err
 	}
-	if second.Baton = start.baton; start.baton == "" { // The second part must not run in a new stream.
+	// Pass the baton (session handle) from the first response to the remaining requests. Without a baton they
+	// would run in a new session, so fail instead.
+	if second.Baton = start.baton; start.baton == "" {
 		return none, errors.Join(errors.New("the stream was closed before the end of the pipeline"), start.Close())
 	}
 	after, err := doSecond(ctx, do, q, second)
@@ -105,19 +108,20 @@ func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeli
 	return a, err
 }
 
-// resultStream is the response to a pipeline, read up to its first result.
+// resultStream is a partly read JSON response to a list of SQL requests. The next byte to read is the start of
+// the first result.
 type resultStream struct {
 	io.Closer
 	head    []byte // the text before the first result
 	baton   string
-	results *bufio.Reader // the results, followed by resultsEnd
+	results *bufio.Reader // the JSON results, followed by the response's closing "]}"
 }
 
 // resultsEnd is the text after the last result of a response.
 const resultsEnd = "]}"
 
-// openResults reads the start of a response. The results are its last field, and a baton contains no bracket.
-// After an error, the response is closed.
+// openResults reads a JSON response up to the first "[", which opens the results array. That array is the last
+// field, and no earlier field contains a bracket. On error, openResults closes the response.
 func openResults(a api.SQLAnswer) (*resultStream, error) {
 	body := a.Rows
 	if body == nil {
@@ -138,7 +142,8 @@ func openResults(a api.SQLAnswer) (*resultStream, error) {
 	return s, nil
 }
 
-// withoutEnd reads the results of a response and omits the resultsEnd after them.
+// withoutEnd reads the rest of a JSON response, but omits the closing "]}" so that more results can be
+// appended.
 type withoutEnd struct{ in *bufio.Reader }
 
 // Read implements [io.Reader].

@@ -37,7 +37,8 @@ func TestSplitAfterTransaction(t *testing.T) {
 	}
 }
 
-// The responses to both parts are joined, also if the first is streamed or the second part is rejected.
+// A list of SQL requests that is split after its COMMIT and run in two parts gets one combined response. The
+// first part's response is streamed, and the second part either succeeds or is rejected.
 func TestDoInParts(t *testing.T) {
 	long := strings.Repeat("]}", 10000)
 	for _, rejected := range []bool{false, true} {

@@ -47,9 +47,11 @@ const (
 	maxReadIdle = time.Minute
 )
 
-// Host is the part of the node that waits for commits to become durable. Sync and Confirm wait for a
-// quorum, and Archived waits for the archive. Confirm's parameter begun is the [dbfile.Clock] time at which
-// the earliest commit to confirm started.
+// Host is the part of the node that waits for commits to become durable.
+//
+// Sync waits until a quorum has the database's commits. Confirm does the same for a commit that the caller has
+// just made, and fails if a failover may have lost that commit. Its last argument is a [dbfile.Clock] time from
+// before the commit. Archived waits until the archive has the commits.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -68,7 +70,9 @@ type Service struct {
 	counters  map[string]prometheus.Counter // request metric by result
 
 	largeRequests *semaphore.Weighted // limits the memory that the worker needs to decode requests
-	writing       atomic.Int64        // requests that may have committed, and whose position is not known yet
+	// writing counts the requests that are running on this node with permission to write. A request that
+	// commits is counted until it has looked up its commit's position.
+	writing atomic.Int64
 
 	mu           sync.Mutex
 	peerRequests map[string]*peerRequest // forwarded requests by request number; guarded by mu
@@ -80,8 +84,8 @@ var _ api.SQL = (*Service)(nil)
 // errRefused means that a request had no effect and may be retried on another node.
 var errRefused = errors.New("the request was not run")
 
-// New returns the SQL service of a node. command is the worker's command line; if it is empty, the node
-// cannot run SQL itself.
+// New returns the SQL service of a node. The command argument is the command line of the SQL worker process. If
+// it is empty, the node cannot run SQL itself.
 func New(r *role.Roles, host Host, command []string) *Service {
 	m := r.Metrics
 	s := &Service{
@@ -143,7 +147,8 @@ func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, 
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
 
-// do runs a request, whose body is a pipeline with the given summary, on one node.
+// do sends one pipeline (a client's list of SQL requests) to a suitable node, waits until any commit is
+// durable, and builds the response.
 func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Summary) (none api.SQLAnswer, err error) {
 	out, err := s.route(ctx, q, summary)
 	if _, refused := errors.AsType[*api.SQLError](err); refused {
@@ -171,8 +176,8 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	return answer, nil
 }
 
-// toPipeline converts the body of a request in another format to a pipeline. memory is the configured limit
-// for client SQL.
+// toPipeline converts a request body from its wire format, such as a cursor request, to a JSON
+// [hrana.Pipeline]. The memory argument is the configured memory limit for client SQL.
 func toPipeline(q api.SQLRequest, memory int64) (body []byte, err error) {
 	if _, err := decodingCost(q.Pipeline, memory); err != nil {
 		return nil, err
@@ -194,7 +199,9 @@ func badRequest(err error) error {
 // fail returns a response in which every request of q's pipeline failed with e.
 func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
-	if err != nil { // The pipeline is malformed, so no worker can have run it. Report a bad request instead.
+	// The request body is malformed, so none of its SQL can have run. Report a bad request rather than the
+	// error e.
+	if err != nil {
 		s.count(resultRefused)
 		return none, badRequest(err)
 	}
@@ -204,13 +211,17 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route picks a node and runs the request there. It tries these in order, until one does not refuse:
+// route picks a node and runs the request there. It tries the following nodes in order, and moves on when a
+// node refuses the request without effect.
 //
-//  1. the node that the client's baton (stream handle) names, if it is alive
-//  2. the primary, if there is no such node and the pipeline looks like a write
-//  3. the local replica, if no other node holds the stream and the replica has every commit that the client
-//     has seen
-//  4. the primary, repeatedly
+// If the client's baton (session handle) names a live node:
+//   - that node
+//   - the primary, with retries
+//
+// Otherwise:
+//   - the primary, if it is another node and the request looks like a permitted write
+//   - this node, if its replica has every commit that the client has seen
+//   - the primary, with retries
 //
 // After an error other than [api.SQLError], the request may or may not have taken effect.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
@@ -243,8 +254,9 @@ func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summar
 	return atPrimary(ctx, s, run)
 }
 
-// atPrimary calls the callback with the current primary's node ID. While there is no primary or the
-// callback returns errRefused, it retries for up to primaryTimeout, and then returns a NO_PRIMARY error.
+// atPrimary calls the callback with the current primary's node ID. It retries while there is no primary or the
+// callback returns errRefused. It gives up with a NO_PRIMARY error after primaryTimeout, or sooner if the
+// primary's version does not accept forwarded SQL.
 func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (T, error)) (got T, err error) {
 	held, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -282,7 +294,8 @@ func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) b
 	if d == nil {
 		return false
 	}
-	if q.Seen.IsZero() && txid == 0 { // Most requests need no timer.
+	// Fast path: the client has named no commit to wait for, so any replica with a known position will do.
+	if q.Seen.IsZero() && txid == 0 {
 		shown, _ := d.Progress.Position()
 		return !shown.IsZero()
 	}

@@ -1,5 +1,5 @@
-// Package sqldriver gives Go programs that cannot load lsnode.so its two main features: a commit returns
-// only once it is durable, and a connection pool can write again after a failover.
+// Package sqldriver gives Go programs that cannot load the SQLite extension lsnode.so its two main features: a
+// commit returns only once it is durable, and a connection pool can write again after a failover.
 //
 //	client, err := api.LocalClient("/var/lib/lsnode")
 //	syncer := client.Syncer("app", 5*time.Second)
@@ -9,5 +9,5 @@
 //	}))
 //	db, err := sql.Open("lsnode", "/srv/app/app.db")
 //
-// It can wrap any SQLite driver, because it relies only on the interfaces of database/sql/driver.
+// It can wrap any SQLite driver that implements the context-aware interfaces of database/sql/driver.
 package sqldriver

@@ -20,12 +20,13 @@ func (e *Unconfirmed) Error() string {
 // Unwrap returns the reason that the commit was not confirmed.
 func (e *Unconfirmed) Unwrap() error { return e.Err }
 
-// Wrap returns a driver that calls the wait function after each commit, and returns its error as an
-// [*Unconfirmed]. Outside a transaction, every successful Exec counts as a commit. So does every query, unless
-// it consists only of SELECT, VALUES and EXPLAIN statements and of pragmas that do not change the database.
+// Wrap returns a driver that calls the wait function after each commit. If the function fails, its error is
+// returned as an [*Unconfirmed]. Outside a [database/sql.Tx], every successful Exec counts as a commit. So does
+// every query, unless it consists only of SELECT, VALUES and EXPLAIN statements and of pragmas that do not
+// change the database.
 //
-// The wait function receives the statement's context or, for a [database/sql.Tx], the context that started
-// the transaction. If wait is nil, commits do not wait.
+// The wait function receives the statement's context or, for a [database/sql.Tx], the context that started the
+// transaction. If wait is nil, commits do not wait.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 	if wait == nil {
 		wait = func(context.Context) error { return nil }
@@ -81,7 +82,7 @@ func (c *conn) checkReadOnly(err error) error {
 		c.d.staleUpTo.Store(c.d.opened.Load())
 	}
 	if used && !c.inTx {
-		return driver.ErrBadConn // safe to retry: the statement had no effect
+		return driver.ErrBadConn // database/sql may retry, because the rejected write had no effect
 	}
 	return err
 }
@@ -89,9 +90,9 @@ func (c *conn) checkReadOnly(err error) error {
 // stale reports whether the connection may be stuck read-only and should be discarded.
 func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Load() }
 
-// afterCommit handles the error of a statement that may have committed. If the statement succeeded outside
-// a transaction, afterCommit calls the wait function passed to [Wrap] and returns its error as an
-// [*Unconfirmed].
+// afterCommit waits until a statement's commit is durable, by calling the function passed to [Wrap]. It reports
+// a failed wait as an [*Unconfirmed]. It does not wait inside a transaction, or if the err argument shows that
+// the statement failed.
 func (c *conn) afterCommit(ctx context.Context, err error) error {
 	if err := c.checkReadOnly(err); err != nil || c.inTx {
 		return err

@@ -22,8 +22,8 @@ type connector struct {
 func (c connector) Connect(context.Context) (driver.Conn, error) { return c.d.Open(c.name) }
 func (c connector) Driver() driver.Driver                        { return c.d }
 
-// Exec, a prepared statement, Commit and INSERT … RETURNING each call the wait function once and report its
-// error as Unconfirmed. Reads and rollbacks do not call it.
+// The driver waits for durability once after each kind of commit: Exec, a prepared statement, Commit and INSERT
+// … RETURNING. It reports a failed wait as Unconfirmed. Reads and rollbacks do not wait.
 func TestWaits(t *testing.T) {
 	var (
 		waits atomic.Int64

@@ -23,8 +23,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// startNode starts a single node with the database "app", which has a table note(text), and waits until the node is
-// primary. It replaces the "lsnode run" that runs beside an application in production.
+// startNode starts a single node with the database "app", which has a table note(text), and waits until the
+// node is primary. The node stands in for the "lsnode run" process that runs beside an application in
+// production.
 func startNode(ctx context.Context) (dataDir, path string, stop func()) {
 	dir, err := os.MkdirTemp("", "lsnode-example-")
 	if err != nil {

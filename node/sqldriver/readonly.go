@@ -27,8 +27,8 @@ var connectionPragmas = []string{
 	"WAL_CHECKPOINT",
 }
 
-// isReadOnly reports whether no statement in query can commit a change. When in doubt it returns false, which
-// only causes an unnecessary wait for durability.
+// isReadOnly reports whether every statement in query leaves the database's content unchanged. When in doubt it
+// returns false, which makes the caller wait for durability as it does after a write.
 func isReadOnly(query string) bool {
 	// Most queries are a single SELECT, which needs no tokenizing.
 	text := strings.TrimSpace(query)

@@ -32,7 +32,7 @@ func TestHandler(t *testing.T) {
 		{"/web/console.js", "text/javascript; charset=utf-8", "Lsnode-Read-Only", 200},
 		{"/web/plot.js", "text/javascript; charset=utf-8", "drawLag", 200},
 		{"/web/page.css", "text/css; charset=utf-8", "prefers-color-scheme: dark", 200},
-		// Without this rule, hidden elements would still show their status icons.
+		// Without this CSS rule, elements with the hidden attribute would still show their status icons.
 		{"/web/page.css", "text/css; charset=utf-8", "[hidden] { display: none !important; }", 200},
 		{"/web/page", "text/plain; charset=utf-8", "", 404},
 		{"/web/..", "text/plain; charset=utf-8", "", 404},
@@ -76,7 +76,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// The page has a description for every state of the archive voter.
+// The status page has a description for every state of the archive voter (an object store that casts the third
+// vote in a two-host cluster).
 func TestVoteStates(t *testing.T) {
 	script := get(t, "/web/page.js").Body.String()
 	for _, state := range []api.VoteState{api.VotePossible, api.VoteWaiting, api.VoteUnneeded, api.VoteReady, api.VoteNeeded, api.VoteUnreachable} {

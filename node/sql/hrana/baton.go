@@ -9,13 +9,15 @@ import (
 // node, and carries the state that another node needs if that node is lost. It is not signed: stream IDs
 // cannot be guessed, and a client that alters its own baton affects only itself.
 type Baton struct {
-	Node        string // ID of the node on which the stream should continue; empty if any node will do
-	Stream      string // random stream ID
-	Transaction bool   // a transaction was open, or was lost and not yet rolled back by the client
-	ReadOnly    bool   // the transaction was started with BEGIN READONLY
-	NoKeys      bool   // PRAGMA foreign_keys is off
-	// State holds the rest of the connection's state, such as its pragmas, in a format that only the SQL
-	// engine interprets. Older versions of lsnode parse it as part of Stream.
+	Node   string // ID of the node on which the stream should continue; empty if any node will do
+	Stream string // random stream ID
+	// Transaction is set if the client has an open transaction. If the node aborts or loses that transaction,
+	// it stays set until the client acknowledges the loss, usually with ROLLBACK.
+	Transaction bool
+	ReadOnly    bool // the transaction was started with BEGIN READONLY
+	NoKeys      bool // the client has turned PRAGMA foreign_keys off
+	// State holds connection state, such as pragmas and the last inserted row ID, in a format that only the SQL
+	// engine interprets. Older versions of lsnode parse it as part of the stream ID.
 	State string
 }
 
@@ -43,7 +45,7 @@ func (b Baton) String() string {
 	return text
 }
 
-// ParseBaton decodes a baton. Malformed text yields a baton that matches no stream.
+// ParseBaton decodes a baton. It does not validate the text, and leaves missing parts empty.
 func ParseBaton(text string) Baton {
 	flags, rest, _ := strings.Cut(text, ".")
 	node, rest, _ := strings.Cut(rest, ".")

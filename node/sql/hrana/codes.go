@@ -31,7 +31,7 @@ var sqliteCodes = []string{
 const sqlitePrefix = "SQLITE_"
 
 // SQLiteCode returns the name of an SQLite result code, such as "SQLITE_BUSY". An extended code maps to its
-// primary code.
+// primary code, and an unknown code to "SQLITE_ERROR".
 func SQLiteCode(number int) string {
 	if number &= 0xff; number < len(sqliteCodes) {
 		return sqlitePrefix + sqliteCodes[number]

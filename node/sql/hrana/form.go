@@ -11,7 +11,8 @@ const (
 	FormPipeline   Form = ""
 	FormCursor     Form = "cursor"
 	FormStatements Form = "statements" // legacy format used by DBeaver; see statements.go
-	FormDump       Form = "dump"       // an empty pipeline, whose response is the whole database as SQL text
+	// FormDump requests the whole database as SQL text. The request itself contains no statements.
+	FormDump Form = "dump"
 )
 
 // Read decodes a request body into a pipeline.
@@ -57,7 +58,7 @@ type Cursor struct {
 // CursorHead is the first line of a cursor response.
 type CursorHead struct {
 	Baton *string `json:"baton"` // Baton for the next request; nil if there is no stream to continue.
-	// Always nil: clients are never redirected, because any node can forward their requests.
+	// BaseURL is always nil. Clients are never redirected, because any node can forward their requests.
 	BaseURL *string `json:"base_url"`
 }
 

@@ -104,8 +104,8 @@ func TestIndexInText(t *testing.T) {
 	}
 }
 
-// Pipeline.Failed returns a baton that marks an open transaction if the client was in one or tried to begin
-// one.
+// After a failed request, the client's baton (session handle) records an open transaction if the client was in
+// a transaction or tried to begin one.
 func TestFailed(t *testing.T) {
 	text := func(s string) *string { return &s }
 	open := NewBaton("n1", true, true).String()

@@ -22,7 +22,8 @@ type Request struct {
 	Batch *Batch  `json:"batch,omitempty"`
 	SQL   *string `json:"sql,omitempty"`
 	SQLID *int32  `json:"sql_id,omitempty"`
-	// WantRows makes a sequence return a [BatchResult]. It is an lsnode extension to the protocol.
+	// WantRows makes a "sequence" request (a script of SQL statements) return each statement's result in a
+	// [BatchResult]. It is an lsnode extension to the protocol.
 	WantRows bool `json:"want_rows,omitempty"`
 }
 
@@ -66,7 +67,7 @@ type Condition struct {
 // Answer is the response body for a [Pipeline].
 type Answer struct {
 	Baton *string `json:"baton"` // nil if the stream is closed
-	// Always nil: clients are never redirected, because any node can forward their requests.
+	// BaseURL is always nil. Clients are never redirected, because any node can forward their requests.
 	BaseURL *string  `json:"base_url"`
 	Results []Result `json:"results"`
 }
@@ -81,7 +82,7 @@ type Result struct {
 // Response is the result of a successful request. Type repeats the request's type.
 type Response struct {
 	Type         string `json:"type"`
-	Result       any    `json:"result,omitempty"` // a *StmtResult, *BatchResult or *Description
+	Result       any    `json:"result,omitempty"` // a *StmtResult, *BatchResult or *Description, if the request has a result
 	IsAutocommit *bool  `json:"is_autocommit,omitempty"`
 }
 
@@ -125,8 +126,8 @@ type Param struct {
 	Name *string `json:"name"`
 }
 
-// Error is a protocol error. Code is an SQLite result code name, such as "SQLITE_BUSY", or one of this
-// package's error codes.
+// Error is a protocol error. Code is a machine-readable name, usually an SQLite result code such as
+// "SQLITE_BUSY" or one of this package's error codes.
 type Error struct {
 	Message string `json:"message"`
 	Code    string `json:"code,omitempty"`
@@ -139,17 +140,18 @@ func (e *Error) Error() string { return e.Message }
 // number or string.
 type Index string
 
-// unset is the JSON text of the [Unset] placeholder, which the node replaces with a transaction ID in the
-// SQL worker's encoded response. User data cannot match it, because quotation marks inside JSON strings are
-// escaped.
+// unset is the JSON text of a replication_index field that holds the placeholder "@". The node searches encoded
+// responses for this text to fill in the transaction ID. The search cannot match user data, because quotation
+// marks inside JSON strings are escaped.
 const unset = `"replication_index":"@"`
 
-// Unset is a placeholder that the SQL worker puts in results, because only the node knows the transaction
-// ID. The node replaces it using [IndexText].
+// Unset is the placeholder that the SQL worker process uses as a result's replication index, because the worker
+// does not know the transaction ID. The node fills in that ID using [IndexText].
 const Unset Index = "@"
 
-// IndexText returns two pieces of JSON: the replication_index field with the [Unset] placeholder, and the
-// same field with txid. The node replaces the first with the second in an encoded response.
+// IndexText returns the search text and the replacement text for filling in the transaction ID in an encoded
+// response. The first is "replication_index":"@", as the SQL worker process writes it. The second has txid in
+// place of the @.
 func IndexText(txid uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
 	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
@@ -187,8 +189,8 @@ func (p *Pipeline) Seen() (newest uint64) {
 // begins matches SQL that may open a transaction.
 var begins = regexp.MustCompile(`(?i)\b(BEGIN|SAVEPOINT)\b`)
 
-// inTransaction reports whether the client may believe that a transaction is open after the pipeline: one
-// was open before, or some SQL contains BEGIN or SAVEPOINT.
+// inTransaction reports whether the client may believe that a transaction is open after the pipeline. That is
+// the case if a transaction was open before, or if any of the pipeline's SQL contains BEGIN or SAVEPOINT.
 func (p *Pipeline) inTransaction() bool {
 	open := ParseBaton(p.Baton).Transaction
 	text := func(sql *string) { open = open || sql != nil && begins.MatchString(*sql) }
@@ -207,7 +209,8 @@ func (p *Pipeline) inTransaction() bool {
 }
 
 // Failed returns a response in which every request failed with e. If the client may be in a transaction, the
-// response's baton says so. The node then rejects the client's statements until the client sends ROLLBACK.
+// response's baton (the handle that the client sends with its next request) records that. The node then rejects
+// the client's statements until the client sends ROLLBACK.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)

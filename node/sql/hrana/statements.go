@@ -9,14 +9,13 @@ import (
 
 // This file implements libSQL's older HTTP protocol, which DBeaver's driver uses. A request has the form
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
-// Each request gets its own connection. The response is an array with a result or an error for each
-// statement.
+// Each request gets its own connection. The response is an array with a result or an error for each statement.
 //
-// A node's HTTP API only decodes requests with this file. It runs the statements as a batch that stops at
-// the first error, and converts the response itself. writeStatements serves the requests that nodes of
-// earlier versions forward.
+// Package api uses this file to decode requests, but encodes the responses itself. It runs the statements as a
+// batch that stops at the first error. The encoder in this file is needed for requests that an earlier version
+// of lsnode forwards to this node.
 
-// readStatements converts a request in the older protocol to a pipeline.
+// readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {
 	var all struct {
 		Statements []json.RawMessage
@@ -101,7 +100,7 @@ func plainValue(v any) (Value, error) {
 	return Value{}, errors.New(`expected null, a boolean, a number, a string or {"base64": "…"}`)
 }
 
-// writeStatements encodes a response in the older protocol.
+// writeStatements encodes the response to a request in libSQL's older HTTP protocol, {"statements": […]}.
 func writeStatements(a *Answer) ([]byte, error) {
 	type results struct {
 		Columns []string `json:"columns"`
@@ -135,7 +134,7 @@ func writeStatements(a *Answer) ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// plain converts v to its JSON representation in the older protocol.
+// plain converts v to the untyped JSON value that libSQL's older HTTP protocol uses.
 func (v Value) plain() any {
 	switch v.Type {
 	case "integer":
