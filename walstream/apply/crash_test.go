@@ -89,9 +89,9 @@ func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error
 	}
 }
 
-// applierRole acts as a follower. It catches up to the end of the log in one transaction, and then applies
-// transactions one by one up to the count in args[2]. Unless that is the whole log, it then waits to be
-// killed.
+// applierRole is a subprocess that acts as a follower. It first applies the transactions that earlier runs
+// received, merged into one. It then receives and applies more, one by one, until the total reaches args[2]. If
+// the test's log has further transactions, it then waits to be killed.
 func applierRole(args []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

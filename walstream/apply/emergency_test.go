@@ -95,8 +95,8 @@ func TestEmergencyFenceWithoutFile(t *testing.T) {
 	}
 }
 
-// If there is no space for the mark, Fence keeps the write lock to block writers, and a retry writes the
-// mark once there is space.
+// If a full disk prevents setting the read-only flag on page 1, Fence keeps the write lock to block writers. A
+// retry sets the flag once there is space.
 func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
@@ -139,8 +139,8 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 	}
 }
 
-// TryHold blocks writers without writing the fence mark, and Release admits them again. Fence succeeds
-// while Hold has the write lock.
+// An EmergencyFence can block writers temporarily: TryHold takes SQLite's write lock, and Release drops it.
+// While the EmergencyFence holds the lock, Fence can still make the database permanently read-only.
 func TestEmergencyFenceHolds(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")
@@ -183,8 +183,8 @@ func TestEmergencyFenceHolds(t *testing.T) {
 	}
 }
 
-// If the file is replaced after Hold, Fence fences the new file. Close releases the write lock that Hold
-// took.
+// If the database file is replaced while an EmergencyFence holds its write lock, Fence makes the new file
+// read-only. The test also checks that Close releases the write lock.
 func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")

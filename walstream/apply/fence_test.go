@@ -99,7 +99,7 @@ func TestFenceRefusesWrites(t *testing.T) {
 	if m, err := c.Mark(); err != nil || m != sqlitefile.MarkFenced || !c.Fenced() {
 		t.Fatalf("mark %d %v", m, err)
 	}
-	if err := c.Fence(t.Context()); err != nil { // a second Fence does nothing
+	if err := c.Fence(t.Context()); err != nil { // fencing a second time succeeds
 		t.Fatal(err)
 	}
 	c.close(t)
@@ -215,7 +215,7 @@ func TestRelease(t *testing.T) {
 	if err := releaseInSubprocess(t, path); err == nil || !strings.Contains(err.Error(), apply.ErrInUse.Error()) {
 		t.Fatalf("released under a running lsnode: %v", err)
 	}
-	// A backup of a replica also has the fence mark.
+	// A backup of a replica is read-only too, because it copies the read-only flag in the database header.
 	backup := filepath.Join(t.TempDir(), "backup.db")
 	shell(t, path, ".backup '"+backup+"'")
 	c.close(t)
@@ -272,8 +272,9 @@ func TestReleaseEmptiesWAL(t *testing.T) {
 	}
 }
 
-// After Unfence and another Fence, Apply returns ErrUnsettled, even after the Replica is reopened. Apply
-// works again after Repair.
+// Once a replica has been writable, its position is unknown. Apply returns ErrUnsettled even after the database
+// is made read-only again or the Replica is reopened. Apply works again after Repair has overwritten the
+// content.
 func TestUnfencedIsUnsettled(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	path := create(t, t.TempDir(), first)
@@ -291,7 +292,8 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 		if err := c.Apply(t.Context(), txn); !errors.Is(err, apply.ErrUnsettled) || c.Start() != want {
 			t.Fatalf("start %s: %v", c.Start(), err)
 		}
-		if err := c.Sync(t.Context()); err != nil { // records no position, because the content is unknown
+		// Sync succeeds but records nothing, because the replica's position is unknown.
+		if err := c.Sync(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -300,7 +302,8 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 	c = open(t, path, nil)
 	refused(apply.StartUnfenced)
 
-	// In production a scan finds the differing pages. Here the repair simply sends all of them.
+	// In production a repair sends only the pages that differ from the primary's. This test simply sends the
+	// whole database.
 	snap, err := s.db.Snapshot(t.Context(), false)
 	if err != nil {
 		t.Fatal(err)

@@ -94,7 +94,9 @@ func BenchmarkApply(b *testing.B) {
 			s, first := newSource(b, 4096, "create table t(k integer primary key, v)", bigInsert)
 			c := open(b, create(b, b.TempDir(), first), nil)
 			c.run(b)
-			var txns []*walstream.Txn // two transactions that alternate between two states
+			// Build two transactions that fill the same pages with different bytes. The benchmark applies them
+			// in turn.
+			var txns []*walstream.Txn
 			for i := range 2 {
 				images := map[uint32][]byte{}
 				for no := range pages {

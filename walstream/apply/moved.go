@@ -2,9 +2,9 @@ package apply
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Previous returns the position in the state file, even if it was recorded for a database file other than the
-// open one. The position is zero if applications may have written to the file since. sameInode reports
-// whether the recorded file has the same inode number as the open one, as it does after a remount that
+// Previous returns the position in the state file, without checking that the state file describes the open
+// database file. The position is zero if applications may have written to the database after it was recorded.
+// sameInode reports whether the recorded inode number matches the open file's, as it does after a remount that
 // changed only the device number.
 //
 // After [StartUnknown], a caller can use Previous to recognize a replica that was moved with its state file.

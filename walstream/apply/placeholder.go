@@ -23,15 +23,16 @@ func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, durable.DatabaseMode())) })
 }
 
-// CreatePlaceholderLike is like [CreatePlaceholder] for a replica that replaces an application's file. The
-// placeholder gets the owner, group and mode of old, and the replica inherits them unless [CreateOptions]
-// overrides them.
+// CreatePlaceholderLike is like [CreatePlaceholder]: it creates an empty read-only database that reserves path
+// for a replica. The old argument describes the file that the replica replaces. The new file gets that file's
+// mode and, if permitted, its owner and group. The replica inherits them unless [CreateOptions] overrides them.
 func CreatePlaceholderLike(path string, old os.FileInfo) error {
 	return createPlaceholder(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }
 
 func createPlaceholder(path string, own func(*os.File) error) error {
-	// Create no placeholder next to a -wal or -journal file that another database left behind.
+	// Create nothing if another database left a -wal or -journal file at this path. SQLite would take that file
+	// to belong to the new database.
 	for _, suffix := range []string{"-wal", "-journal"} {
 		if _, err := os.Lstat(path + suffix); !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -58,7 +59,8 @@ func createPlaceholder(path string, own func(*os.File) error) error {
 	return nil
 }
 
-// IsPlaceholder reports whether the file at path is a placeholder created by [CreatePlaceholder].
+// IsPlaceholder reports whether the file at path is a placeholder: the empty read-only database that
+// [CreatePlaceholder] creates.
 func IsPlaceholder(path string) bool {
 	st, err := os.Lstat(path)
 	if err != nil || !st.Mode().IsRegular() || st.Size() != sqlitefile.MinPageSize {
@@ -68,8 +70,8 @@ func IsPlaceholder(path string) bool {
 	return err == nil && bytes.Equal(text, sqlitefile.ReadonlyPage())
 }
 
-// RemovePlaceholder removes the placeholder at path, if there is one, so that applications can create a database
-// there.
+// RemovePlaceholder removes the empty read-only database that [CreatePlaceholder] created at path, so that
+// applications can create their own database there. It leaves any other file alone.
 func RemovePlaceholder(path string) error {
 	if !IsPlaceholder(path) {
 		return nil
@@ -84,15 +86,16 @@ func RemovePlaceholder(path string) error {
 	return nil
 }
 
-// invalidatePlaceholder zeroes an unlinked placeholder, so that clients that still have it open get a "not
-// a database" error and reopen the path.
+// invalidatePlaceholder zeroes f, the empty read-only database that reserved a replica's path and is now
+// unlinked. Clients that still have f open then get a "not a database" error and must reopen the path.
 func invalidatePlaceholder(f *os.File) error {
 	_, err := f.WriteAt(make([]byte, sqlitefile.MinPageSize), 0)
 	return err
 }
 
-// replacePlaceholder moves the finished replica from name over the placeholder at path, and invalidates the
-// placeholder.
+// replacePlaceholder renames the finished replica from name to path, replacing the empty read-only database
+// that reserved the path. It then zeroes the replaced file, so that clients that still have it open get an
+// error.
 func replacePlaceholder(name, path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {

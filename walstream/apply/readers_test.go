@@ -232,7 +232,8 @@ func testOverlappingReaders(t *testing.T, mode string, restarts uint64) {
 	assertSameRows(t, s, c.path, "select * from entry", "select * from account")
 }
 
-// A user who can read the replica but cannot write its -shm file can query it from the start.
+// A user who can read the replica but cannot write its -shm file can query it, even before the first
+// checkpoint.
 func TestReaderWithoutRightsToIndex(t *testing.T) {
 	t.Parallel()
 	if os.Getuid() != 0 {

@@ -14,10 +14,13 @@ import (
 
 // Record is the information that the state file holds about a database file.
 type Record struct {
-	Mine     bool               // the state file describes the file now at the path
-	Open     bool               // applications may have written to the file
-	Odd      bool               // the file had content that no application committed; see [Replica.NoteOdd]
-	Position walstream.Position // position of the content; zero if unknown, which makes the content unusable
+	Mine bool // the state file describes the file now at the path
+	// Open reports that applications may have written to the file after Position was recorded.
+	Open bool
+	// Odd reports that the file was found to have changes made outside SQLite; see [Replica.NoteOdd].
+	Odd bool
+	// Position is the position recorded for the file. It is zero if the file's content is unknown.
+	Position walstream.Position
 	// Ended reports that the state file holds the size and modification time that the database file had at a
 	// clean shutdown.
 	Ended bool
@@ -37,8 +40,8 @@ func (r *Replica) Record() Record {
 	return r.record.state.last.record(r.c.DB.Identity())
 }
 
-// Recorded returns the record that the state file holds for the database at path, which this process must
-// not have open. If either file is missing, it returns the zero Record.
+// Recorded returns the record that the state file holds for the database at path, which this process must not
+// have open. A missing file is not an error. If either file is missing, the record has no position.
 func Recorded(statePath, path string) (Record, error) {
 	if _, err := os.Stat(statePath); err != nil {
 		return Record{}, ignoreAbsent(err)
@@ -58,8 +61,9 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters durably notes in the state file that applications may soon write to the database, so that a
-// later Unfence need not wait for an fsync. The note is cleared when a position is next recorded.
+// ExpectWriters durably notes in the state file that applications may soon write to the database.
+// [Replica.Unfence] needs this note before it makes the database writable, so writing it in advance saves
+// Unfence an fsync. The note is cleared when the Replica next records its position.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -71,22 +75,23 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect records in the state file that applications may have written to the replica. It also resets the
-// applied position, so Apply fails until Settle or Repair is called. The file size and modification time
-// recorded at the last clean shutdown are retained.
+// Suspect writes a note to the state file that applications may have written to the replica. It also resets the
+// applied position. Apply then fails until the caller sets a position with [Replica.Settle] or
+// [Replica.Repair]. The file size and modification time recorded at the last clean shutdown are retained.
 func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd records in the state file that the database file has content that no application committed, for
-// example because a program wrote to it without SQLite. It also resets the applied position, so Apply fails
-// until Settle or Repair is called.
+// NoteOdd durably records that the database file has content that no application committed, for example because
+// a program wrote to it without SQLite. It also resets the applied position. Apply then fails until the caller
+// sets a position with [Replica.Settle] or [Replica.Repair].
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
-// Forget writes the fence mark to the file and clears its entry in the state file. Call it when the content
-// is no longer needed because anything of value has been saved elsewhere.
+// Forget sets the read-only flag in the database file's header and discards the replica's position, both in
+// memory and in the state file. Call it when the content is no longer needed because anything of value has been
+// saved elsewhere.
 func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
@@ -95,8 +100,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition calls the function change on the recorded state and stores the result. It then resets
-// the applied position, because the file's content is no longer known.
+// invalidatePosition updates the state file with the change callback, and then resets the applied position to
+// unknown. It is used when the database's content can no longer be trusted to match that position.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -123,9 +128,9 @@ func (r *Replica) changeRecordLocked(change func(*state)) error {
 	return nil
 }
 
-// shutdownStampLocked returns the file's modification time and size, by which the next Open can tell that
-// the file is unchanged. It first checkpoints as far as readers allow, because otherwise the last reader
-// would do so on close and change the file. The caller holds r.record.
+// shutdownStampLocked returns the database file's modification time and size, which the next Open uses to
+// detect changes to the file. It first checkpoints the WAL as far as readers allow. Otherwise the last reader
+// to close would run the checkpoint and change the modification time. The caller holds r.record.
 func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, error) {
 	if err := r.copyFrames(ctx, r.walFrames()); err != nil {
 		r.c.Logger.Debug("cannot checkpoint the replica at shutdown; the last connection to close will do so", "path",
@@ -135,8 +140,9 @@ func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, er
 	return r.c.DB.Written()
 }
 
-// releasedAttr is the extended attribute that [Release] sets on a former replica when it makes the file
-// writable. The attribute is removed when lsnode manages the file again.
+// releasedAttr is the extended attribute that [Release] sets on a file when it makes the file writable. A
+// Replica removes the attribute in Forget, ExpectWriters and Unfence, and at a clean shutdown with verified
+// content.
 const releasedAttr = "user.lsnode.released"
 
 // markReleased sets releasedAttr on f, if the file system supports extended attributes.
@@ -147,8 +153,8 @@ func markReleased(f *os.File) error {
 	return nil
 }
 
-// Released reports whether [Release] has made the file an ordinary writable database since lsnode last
-// managed it. It is always false on a file system without extended attributes.
+// Released reports whether the database file has the extended attribute that [Release] sets when it makes a
+// file writable. It is always false on a file system without extended attributes.
 func (r *Replica) Released() bool {
 	_, err := unix.Fgetxattr(int(r.files.Main.Fd()), releasedAttr, nil)
 	return err == nil

@@ -15,10 +15,10 @@ import (
 // transaction, holds the write lock.
 var ErrInUse = errors.New("a process holds its write lock")
 
-// Release turns a fenced file, such as a former replica or a backup of one, into an ordinary writable
-// database. Readers are not disturbed, but connections that saw the fence mark stay read-only until they
-// are reopened. The content of an unfenced database is not changed. The calling process must not have the
-// database open.
+// Release turns a fenced (read-only) file, such as a former replica or a backup of one, into an ordinary
+// writable database. Readers are not disturbed, but connections that saw the file as read-only stay read-only
+// until they are reopened. The content of a database that is already writable is not changed. A placeholder
+// from [CreatePlaceholder] is removed. The calling process must not have the database open.
 func Release(ctx context.Context, path string) (err error) {
 	if IsPlaceholder(path) { // The path holds only the empty read-only stand-in for a replica that was never created.
 		return RemovePlaceholder(path)
@@ -55,8 +55,8 @@ func Release(ctx context.Context, path string) (err error) {
 }
 
 // Ordinary reports whether the file at path is a database that applications can write to, rather than a
-// replica. The result released is true if [Release] made the file writable. Set shared if the application
-// uses the database in this process; see [sqlitedb.Options].
+// replica. The second result reports whether the file has the extended attribute that [Release] sets. Set the
+// shared argument if the application uses the database in this process; see [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
 	if st, err := os.Stat(path); err != nil || st.Size() == 0 || IsPlaceholder(path) {
 		return false, false
@@ -83,8 +83,8 @@ func inUse(db *sqlitedb.DB) error {
 	return fmt.Errorf("%w; try again", ErrInUse)
 }
 
-// truncateWAL checkpoints and empties the WAL, so that the main file alone holds the released database. If
-// another connection still needs the WAL, SQLite checkpoints the remaining frames later.
+// truncateWAL checkpoints and empties the WAL, so that the main file alone holds the whole database. If another
+// connection still needs the WAL, SQLite checkpoints the remaining frames later.
 func truncateWAL(ctx context.Context, db *sqlitedb.DB) (err error) {
 	conn, err := db.Conn(ctx)
 	if err != nil {

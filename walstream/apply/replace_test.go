@@ -14,13 +14,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable/durabletest"
 )
 
-// The Create tests named below also pass on a file system that does not support renameat2 flags.
+// Create works on a file system that does not support renameat2 flags. This test reruns the main tests of
+// Create with those flags disabled.
 func TestCreateWithoutRenameFlags(t *testing.T) {
 	durabletest.WithoutRenameFlags(t, "^TestCreate(|Refuses|ReplacesEmptyFile|From|LikeTheFileBefore)$")
 }
 
-// A replica inherits the owner, group and mode of the file that it replaces, whether that file was empty or
-// was moved away.
+// A new replica inherits the owner, group and mode of the previous file at its path. In one case that file is
+// empty and still there. In the other it was removed, and CreatePlaceholderLike has carried its attributes
+// over.
 func TestCreateLikeTheFileBefore(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	uid, gid := os.Getuid(), os.Getgid()
@@ -51,8 +53,9 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// If another database is copied over the replica, Run leaves that file unchanged, whether or not Distrust
-// was called. Writing WAL pages or the fence mark into it would make it look like a damaged replica.
+// If another database is copied over the replica, Run leaves that file unchanged, whether or not the caller has
+// noticed the overwrite. A checkpoint would make the file look like a damaged replica, and a node would then
+// repair it instead of saving it in quarantine.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

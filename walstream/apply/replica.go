@@ -30,8 +30,9 @@ var (
 	ErrPageSize = errors.New("page size differs")
 	// ErrMalformed means that the transaction has an invalid kind, size or page.
 	ErrMalformed = errors.New("malformed transaction")
-	// ErrUnsettled means that the replica's content is unknown; call Settle or Repair first. It wraps
-	// ErrChecksum because both errors are handled by comparing the content.
+	// ErrUnsettled means that the replica's position is unknown; set it with [Replica.Settle] or
+	// [Replica.Repair] first. It wraps ErrChecksum because callers handle both errors alike: they check which
+	// content the replica really has.
 	ErrUnsettled = fmt.Errorf("replica content is unknown: %w", ErrChecksum)
 	// ErrNotFenced means that the Replica does not hold the write lock, or that Fence did not complete.
 	ErrNotFenced = errors.New("database is not fenced by this node")
@@ -39,22 +40,22 @@ var (
 
 // Config configures a [Replica].
 type Config struct {
-	DB    *sqlitedb.DB   // DB is the replica's database. It is required, and the caller closes it after the Replica.
-	Table *pagesum.Table // Table is the checksum table of DB. It is required, and the caller closes it after the Replica.
+	DB *sqlitedb.DB // DB is the replica's database. It is required, and the caller closes it after the Replica.
+	// Table holds the checksum of each page of DB. It is required, and the caller closes it after the Replica.
+	Table *pagesum.Table
 
-	// SyncLog blocks until everything appended to the log before the call is durable. It is called before each
-	// checkpoint and before a position is recorded. The default does nothing.
+	// SyncLog blocks until everything appended to the caller's transaction log before the call is durable. It
+	// is called before each checkpoint and before a position is recorded. The default does nothing.
 	SyncLog func(context.Context) error
 	// StatePath is the file in which the position is recorded. It is required.
 	StatePath string
 	// FileMode and FileGroup are applied to the database, -wal and -shm files, so that applications running as
-	// another user can read the replica. Such a reader needs write access to the -shm file. Zero leaves the
-	// files unchanged.
+	// another user can read the replica. A zero value leaves the mode or group unchanged.
 	FileMode  os.FileMode
 	FileGroup int
 
-	// CheckpointFrames is about how many frames the WAL may grow between checkpoints. At four times this
-	// length, Apply is paused to restart the WAL. The default is 1000.
+	// CheckpointFrames is about how many frames the WAL may grow between checkpoints. Once the WAL has four
+	// times this many frames, a checkpoint may pause Apply to restart the WAL. The default is 1000.
 	CheckpointFrames uint32
 	// IdleAfter is how long after the last Apply the WAL is checkpointed and the position recorded. The default
 	// is 3 s.
@@ -64,9 +65,9 @@ type Config struct {
 	// counted. If readers have prevented restarts for a long time, the limit rises to a hundredth of that time,
 	// up to 40 times MaxPause. The default is 5 ms.
 	MaxPause time.Duration
-	// KeepWAL is the maximum size in bytes of the -wal file after a WAL restart; a larger file is truncated to
-	// zero. If the WAL's frames took much less space than KeepWAL, the limit is lower, but at least half of
-	// KeepWAL. The default is the size of 8*CheckpointFrames frames.
+	// KeepWAL limits the size in bytes of the -wal file after a WAL restart; a larger file is truncated to
+	// zero. If the WAL held few frames, the limit drops to as little as KeepWAL/2. The default is the size of
+	// 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The result is nil for
@@ -99,19 +100,21 @@ type Start int
 
 // The possible values of Start.
 const (
-	// StartUnknown means that no position is recorded for this file. The caller must determine its position and
-	// call Settle, or call Repair.
+	// StartUnknown means that no position is recorded for this database file. The caller must determine the
+	// database's position and pass it to [Replica.Settle], or overwrite the content with [Replica.Repair].
 	StartUnknown Start = iota
-	// StartUnfenced means that the database was made writable at or after the recorded position, so
-	// applications may have written to it since. The log shows which of those writes were captured.
+	// StartUnfenced means that applications may have written to the database after the recorded position,
+	// usually because it was made writable. The transaction log shows which of those writes were captured.
 	StartUnfenced
 	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
-	// StartCrashed means that the process died but the host did not reboot. The replica is at or after the
-	// recorded position and not ahead of the log, so apply the rest of the log as one transaction.
+	// StartCrashed means that the previous process recorded no clean shutdown, but the host did not reboot. The
+	// replica is at or after the recorded position and not ahead of the transaction log. The caller applies the
+	// rest of that log as one transaction.
 	StartCrashed
 	// StartRebooted means that the host rebooted without a clean shutdown. The replica is at or after the
-	// recorded position and may be ahead of the log, so determine its position before applying anything.
+	// recorded position and may be ahead of the transaction log. The caller must determine the replica's
+	// position before applying anything.
 	StartRebooted
 	// StartTouched means that the file was modified after a clean shutdown, or that the previous run left it
 	// flagged as needing verification. The caller must determine the replica's position before applying
@@ -138,11 +141,11 @@ func (s Start) String() string {
 	return fmt.Sprintf("Start(%d)", int(s))
 }
 
-// Doubt specifies how much of a replica must be verified against its checksum table before its position can
-// be trusted.
+// Doubt specifies how many of a replica's pages must be compared with their stored checksums before the
+// replica's position can be trusted: none, a sample or all.
 type Doubt int
 
-// The levels of Doubt.
+// The values of Doubt, in order of how many pages must be verified.
 const (
 	DoubtNothing Doubt = iota
 	DoubtSome          // verify a sample of pages, for example after a process died while writing
@@ -167,7 +170,8 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	fenced atomic.Bool // mirrors whether apply.w holds the write lock; readable without the apply mutex
+	// fenced is true while the Replica holds SQLite's write lock. It is atomic so that Fenced never blocks.
+	fenced atomic.Bool
 
 	apply struct {
 		sync.Mutex                     // held while writing frames; guards the fields below
@@ -175,15 +179,19 @@ type Replica struct {
 		lock       *sqlitedb.WriteLock // excludes other users of the write lock in this process
 		update     *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
 		page1      []byte              // reused buffer for page 1; nil while idle
-		// true if the fence mark on page 1 is known to be on disk; reset when the lock is released
+		// marked is true if the read-only flag on page 1 is known to be on disk. It is reset when SQLite's
+		// write lock is released.
 		marked bool
-		// the state file says that the last shutdown was clean; cleared by Fence or when the position is invalidated
+		// clean is true if the state file showed a clean shutdown when the Replica was opened. Fence clears it,
+		// and so does invalidating the position.
 		clean bool
 		doubt Doubt // verification needed before the applied position can be trusted
 	}
 	record struct {
-		sync.Mutex // held while writing the state file; lock it before the apply mutex
-		state      *stateFile
+		// This mutex is held while writing the state file. To hold both r.record and r.apply, lock r.record
+		// first.
+		sync.Mutex
+		state *stateFile
 	}
 	mu struct {
 		sync.Mutex
@@ -226,9 +234,9 @@ func Open(c Config) (_ *Replica, err error) {
 	return r, nil
 }
 
-// startOf determines what is known about a replica when it is opened. s is the content of the state file,
-// id identifies the database file, and the argument now holds that file's current modification time and
-// size.
+// startOf determines how the replica's previous run ended, such as cleanly or in a crash. s is the content of
+// the state file, and id identifies the database file. The last argument is the database file's current
+// modification time and size.
 func startOf(s state, id sqlitedb.Identity, now sqlitedb.Written) Start {
 	switch {
 	case s.position.IsZero(), !s.isForFile(id):
@@ -269,7 +277,7 @@ func setOwner(f *os.File, mode os.FileMode, group int) error {
 	return nil
 }
 
-// Start returns what was known about the replica when it was opened.
+// Start returns the condition in which Open found the replica, such as cleanly shut down or crashed.
 func (r *Replica) Start() Start { return r.start }
 
 // Doubt returns how much of the replica must be verified before its position can be trusted.
@@ -279,16 +287,17 @@ func (r *Replica) Doubt() Doubt {
 	return r.apply.doubt
 }
 
-// Distrust notes that the file may not match its checksum table, for example after a write that bypassed
-// SQLite. Every page must then be verified. The note survives a restart once a position has been recorded.
+// Distrust notes that the database file may not match its stored page checksums, for example after a write that
+// bypassed SQLite. Every page must then be verified. The note is saved to the state file when the position is
+// next recorded.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()
 	r.apply.doubt = DoubtAll
 }
 
-// Applied returns the position that readers see, or zero if the replica's content is unknown. After an
-// unclean start it returns the recorded position until the rest of the log has been applied.
+// Applied returns the position that readers see, or zero if the replica's content is unknown. After a crash it
+// starts at the position in the state file, although readers may already see later transactions.
 func (r *Replica) Applied() walstream.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -303,8 +312,8 @@ func (r *Replica) Durable() walstream.Position {
 	return r.mu.durable
 }
 
-// Settle declares that the replica's content is at pos, which the caller knows from capturing, seeding or
-// scanning it. The checksum table must match that content.
+// Settle declares that the database's content is at pos. The caller must already know this, for example from
+// comparing the pages with their checksums. The page checksums in Config.Table must match that content.
 func (r *Replica) Settle(pos walstream.Position) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -324,9 +333,9 @@ func (r *Replica) setApplied(pos walstream.Position) {
 // nothing if the replica's content is unknown.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close releases the write lock; the fence mark remains. If the Replica is fenced and its position is
-// known, Close first records that position and a clean shutdown in the state file. Run must have returned,
-// and the Replica cannot be used afterwards.
+// Close releases SQLite's write lock but leaves the read-only flag in the database header. If the Replica holds
+// the lock and knows its position, Close first records that position and a clean shutdown in the state file.
+// Run must have returned, and the Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {
 	var errs []error
 	r.apply.Lock()
@@ -349,9 +358,9 @@ func (r *Replica) Overwritten() bool {
 	return r.overwrittenLocked()
 }
 
-// overwrittenLocked reports whether another file's content appears to have been written over the replica. The
-// evidence is a missing fence mark, because recordPosition writes the mark before it records a file as a
-// replica. The caller holds r.record.
+// overwrittenLocked reports whether another file appears to have been copied over the replica. A file recorded
+// as a replica has the read-only flag in its header, so a missing flag suggests an overwrite. The caller holds
+// r.record.
 func (r *Replica) overwrittenLocked() bool {
 	if last := r.record.state.last; !last.isForFile(r.c.DB.Identity()) || last.maybeDirty || last.position.IsZero() {
 		return false
@@ -360,14 +369,15 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// The fence mark is missing. Assume an overwrite, unless the caller has verified the content and no other
-	// process has written to the file since.
+	// A replica's header has the read-only flag, but this file's does not. Assume that another file was copied
+	// over the replica, unless the caller has verified the content and no other process has written to the file
+	// since.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
-// recordPosition makes the applied transactions durable and writes their position to the state file. It
-// syncs the log, the WAL and the checksum table first, in that order. It does nothing if the position is
-// unknown. clean indicates a shutdown, after which nothing more is written.
+// recordPosition makes the applied transactions durable and writes their position to the state file. It first
+// syncs the transaction log, the WAL and the page checksums, in that order. It does nothing if the position is
+// unknown. The clean argument indicates a shutdown, after which nothing more is written.
 func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -378,7 +388,8 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), ErrNotFenced)
 	}
 	if pos.IsZero() {
-		return nil // the content is unknown, so leave the state file as it is
+		// The replica's position is unknown, so there is nothing to record.
+		return nil
 	}
 	s := state{position: pos, clean: clean, file: r.c.DB.Identity()}
 	overwritten := r.overwrittenLocked()
@@ -399,15 +410,18 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := unix.Fdatasync(int(r.files.Wal.Fd())); err != nil {
 		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
 	}
-	// If another database was copied over the replica, do not write the fence mark into it. It would then look
-	// like a damaged replica, and the node would not save it in quarantine.
+	// If another database was copied over the replica, do not set the read-only flag in that database's header.
+	// With the flag, the node would mistake the file for a damaged replica and repair it instead of saving it
+	// in quarantine.
 	if !overwritten {
-		// A file recorded as a replica must have the mark in the database file, not only in the WAL.
+		// A file recorded as a replica must have the read-only flag in the database file's header, not only in
+		// the WAL's image of page 1.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}
 	}
-	// Apply may run concurrently, in which case the table is flushed at a position later than pos.
+	// Flush the page checksums. Apply may run concurrently, so they may already describe a position after pos.
+	// The callback therefore syncs the transaction log again, so that they never get ahead of it on disk.
 	if err := r.c.Table.FlushCurrent(func(walstream.Position) error { return r.c.SyncLog(ctx) }); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}

@@ -184,7 +184,7 @@ func TestStart(t *testing.T) {
 	shell(t, path, ".shell mv '"+path+".2' '"+path+"'; rm -f '"+path+"-wal' '"+path+"-shm'")
 	c = open(t, path, nil)
 	expect(c, apply.StartUnknown, walstream.Position{})
-	// Sync records no position while the content is unknown.
+	// The new file's position is unknown, so Sync records no position.
 	if err := c.Sync(t.Context()); err != nil || !c.Durable().IsZero() {
 		t.Fatalf("recorded %s, %v", c.Durable(), err)
 	}

@@ -9,11 +9,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Revoke keeps writers out without committing the fence mark to page 1. It waits for an open write
-// transaction until ctx is done, and then revokes the wal-index (see [sqlitefile.RevokeIndex]). Afterwards
-// the Replica is not fenced and holds no lock. Pages can still be read, but the files must be treated as
-// replaced. If the index cannot be written, Revoke returns an error and holds the write lock until the next
-// attempt or Close.
+// Revoke locks all SQLite clients out by making the wal-index unusable (see [sqlitefile.RevokeIndex]). Unlike
+// Fence, it does not write to the database. It waits for an open write transaction until ctx is done.
+// Afterwards the Replica holds no lock. It can still read pages, but the caller must treat the files as if
+// another program had replaced them. If the wal-index cannot be written, Revoke returns an error and holds the
+// write lock until the next attempt or Close.
 func (r *Replica) Revoke(ctx context.Context) error {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -35,9 +35,9 @@ func (r *Replica) revokeLocked(ctx context.Context) (err error) {
 	return r.releaseLocked()
 }
 
-// revokeInsteadLocked locks writers out by revoking the wal-index. cause is the error that prevented
-// committing the fence mark. The returned error wraps cause and, if the revocation succeeded,
-// [sqlitefile.ErrRevoked].
+// revokeInsteadLocked locks all SQLite clients out by making the wal-index unusable. It is the fallback when
+// the read-only flag cannot be committed to page 1, and cause is the error from that attempt. The returned
+// error wraps cause and, if the lockout succeeded, [sqlitefile.ErrRevoked].
 func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	if err := r.revokeLocked(ctx); err != nil {
 		return errors.Join(cause, err)
@@ -63,9 +63,9 @@ func (r *Replica) checkFilesLocked() error {
 	return r.c.DB.Check()
 }
 
-// diskError reports whether the operating system rejected a read or write, for example because the disk is
-// full. The files are intact after such an error, so Fence keeps the write lock for a retry instead of
-// revoking the wal-index, which would lock out readers too.
+// diskError reports whether err comes from a failed system call, such as a write to a full disk. The database
+// files are presumed intact after such an error. An attempt to make the database read-only can therefore be
+// retried, with no need to lock out readers.
 func diskError(err error) bool {
 	_, is := errors.AsType[syscall.Errno](err)
 	return is

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// If the WAL and its index disagree, the fence mark cannot be committed. Fence must then return ErrRevoked
-// and still lock clients out.
+// If the WAL and its index disagree, Fence cannot commit the read-only flag to page 1. It must then lock
+// clients out by making the wal-index unusable, and return ErrRevoked.
 func TestFenceRevokesIndexThatDisagreesWithWAL(t *testing.T) {
 	_, first := newSource(t, 4096)
 	c := open(t, create(t, t.TempDir(), first), nil)

@@ -82,9 +82,10 @@ func readerRole(path, mode string) error {
 	return db.Close()
 }
 
-// readLedger checks in one read transaction that the total balance is unchanged, that there is one entry
-// per transfer, and that the transfer counter is at least last. It returns the counter. If linger is set,
-// it keeps the transaction open for 20 ms.
+// readLedger checks the test database of accounts in one read transaction, and returns its transfer counter.
+// The total balance must be unchanged, and each transfer must have one entry. The counter must not be below the
+// value that the caller passes from the previous read. If linger is set, readLedger keeps the transaction open
+// for an extra 20 ms.
 func readLedger(db *sql.DB, last int64, integrity, linger bool) (int64, error) {
 	tx, err := db.Begin()
 	if err != nil {
@@ -147,7 +148,7 @@ while n == 0 or not ended.is_set():
 print(n, 'reads')
 `
 
-// process is a subprocess started by a test. It exits when its stdin is closed.
+// process is a subprocess started by a test. Closing its stdin asks it to exit.
 type process struct {
 	name string
 	cmd  *exec.Cmd

@@ -16,15 +16,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// The state file: two slots of 128 bytes at 0 and 4096, written in turn, so that
-// a torn write leaves the other one. Numbers are big-endian.
+// The state file records a replica's position and how its last run ended. It has two slots of 128 bytes, at
+// offsets 0 and 4096. Writes alternate between the slots, so a torn write leaves the other slot intact. A slot
+// has these fields, with sizes in bytes and big-endian numbers:
 //
 //	magic 8 │ version 2 │ flags 2 │ zeros 4 │ sequence 8 │ epoch 8 │ TXID 8 │
-//	checksum 8 │ boot ID 16 │ device 8 │ inode 8 │ unused 16 │ written 8 │ size 8 │
-//	zeros 12 │ CRC-32C of all that 4
+//	checksum 8 │ boot ID 16 │ device 8 │ inode 8 │ unused 16 │ mtime 8 │ size 8 │
+//	zeros 12 │ CRC-32C of the preceding fields 4
 //
-// The valid slot with the higher sequence counts. The CRC stays where it is in
-// every version, so that a torn slot is not taken for one of another version.
+// The valid slot with the higher sequence number holds the current state. Every format version must keep the
+// CRC at the same offset, so that a reader can distinguish a torn slot from an unknown version.
 const (
 	stateMagic      = "LSNAPPLY"
 	stateVersion    = 1
@@ -43,13 +44,17 @@ var errStateVersion = errors.New("state file has an unknown version")
 
 // state is the content of one slot of the state file. It is comparable.
 type state struct {
-	position   walstream.Position // position up to which the database is durable; zero if its content is unknown
-	clean      bool               // clean shutdown: nothing was applied or written after position
-	maybeDirty bool               // applications may have written after position
-	tainted    bool               // the file has content that no application committed
+	position walstream.Position // position up to which the database is durable; zero if its content is unknown
+	// clean is true after a clean shutdown: nothing was applied or written after the recorded position.
+	clean bool
+	// maybeDirty is true if applications may have written to the database after the recorded position.
+	maybeDirty bool
+	// tainted is true if the database file was found to have changes made outside SQLite.
+	tainted bool
 	// identifies the database file, and the boot of the host in which the state was recorded
 	file sqlitedb.Identity
-	// the file's modification time and size at a clean shutdown; zero if unknown, or the sentinel unverified
+	// end is the database file's modification time and size at a clean shutdown, or zero if they are unknown.
+	// The special value "unverified" makes the next start verify every page.
 	end sqlitedb.Written
 }
 
@@ -58,7 +63,8 @@ type state struct {
 // modified and verifies it.
 var unverified = sqlitedb.Written{At: -1}
 
-// isForFile reports whether s describes the file id. It allows for device numbers changing between boots.
+// isForFile reports whether s describes the file that id identifies. It allows for device numbers changing
+// between boots.
 func (s *state) isForFile(id sqlitedb.Identity) bool { return s.file.SameFile(id) }
 
 func (s *state) append(b []byte, sequence uint64) []byte {
@@ -89,7 +95,8 @@ func (s *state) append(b []byte, sequence uint64) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// parseState decodes one slot. ok is false if the slot is empty or torn.
+// parseState decodes one of the state file's two slots. ok is false if the slot is empty or torn. An unknown
+// format version is an error.
 func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 	if len(b) < stateSlot || string(b[:8]) != stateMagic {
 		return state{}, 0, false, nil
@@ -120,9 +127,11 @@ func parseState(b []byte) (s state, sequence uint64, ok bool, err error) {
 // stateFile stores a state on disk. It is not safe for concurrent use. The file is open only during a read
 // or write, because there is one per database and most databases are idle.
 type stateFile struct {
-	path     string
-	last     state
-	sequence uint64 // sequence number of the newest slot, whose content is in last; 0 if nothing is recorded
+	path string
+	last state
+	// sequence is the sequence number of the most recently stored state, or 0 if nothing is stored. Each write
+	// increments it.
+	sequence uint64
 }
 
 // openState reads the state file at path, creating it if necessary.

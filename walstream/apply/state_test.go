@@ -24,7 +24,7 @@ func someState(n uint64) state {
 	}
 }
 
-// If the newest slot is torn, openState returns the previous state.
+// If the most recent write to the state file was torn, openState returns the state from the write before it.
 func TestStateTorn(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state")
 	read := func() state {
@@ -94,7 +94,8 @@ func FuzzParseState(f *testing.F) {
 	})
 }
 
-// The state still matches its file if the device number changes across a reboot.
+// A replica's recorded state still applies to its database file if the file's device number changes across a
+// reboot. It does not apply to a different file.
 func TestStateOfFile(t *testing.T) {
 	s := someState(1)
 	for _, c := range []struct {

@@ -21,8 +21,9 @@ func (r *Replica) Apply(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, false)
 }
 
-// Repair is like Apply, but ignores t.Pre. t must contain every page that differs from the content at
-// t.Post, and the checksum table must match the replica's actual content.
+// Repair is like Apply, but t need not start at the replica's position: t.Pre is ignored. t must contain every
+// page in which the replica differs from the content at t.Post. The page checksums in Config.Table must match
+// the replica's actual content.
 func (r *Replica) Repair(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, true)
 }
@@ -73,8 +74,8 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	// If r.apply.clean is still set, Fence failed to clear the state file's clean-shutdown flag. Nothing may
-	// be applied, because a later crash would then look like a clean shutdown.
+	// Apply nothing without the write lock, or while the state file still shows a clean shutdown
+	// (r.apply.clean). In the second case, a later crash would look like a clean shutdown.
 	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():
@@ -122,8 +123,9 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start every WAL of a replica with page 1, which has the fence mark. If another database is later
-			// put at this path, the mark shows that this WAL belongs to the replica and not to that database.
+			// Start every WAL of a replica with page 1, whose read-only flag is set. If an ordinary database is
+			// later put at this path, its header lacks the flag. The mismatch shows that the WAL does not
+			// belong to that database.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}
@@ -149,7 +151,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 	return nil
 }
 
-// writePageLocked writes one page to the WAL, adding the fence mark to page 1.
+// writePageLocked writes one page to the WAL. In page 1 it sets the header flag that makes SQLite treat the
+// database as read-only.
 func (r *Replica) writePageLocked(p walstream.Page) error {
 	data := p.Data
 	if p.No == 1 {

@@ -20,9 +20,11 @@ var errFrames = errors.New("the WAL does not match the wal-index")
 // walPoint is a location in the WAL, between two frames. The salt changes with each WAL restart, so it
 // identifies the WAL to which the frame number refers.
 type walPoint struct {
-	salt  sqlitefile.Salt
-	frame uint32           // last frame before the boundary; 0 at the start of the WAL
-	cksum sqlitefile.Cksum // running checksum of that frame; undefined if frame is 0
+	salt sqlitefile.Salt
+	// frame is the number of the last frame before this location, or 0 at the start of the WAL.
+	frame uint32
+	// cksum is the WAL's running checksum up to this location. It is undefined at the start of the WAL.
+	cksum sqlitefile.Cksum
 }
 
 func pointAt(h sqlitefile.IndexHeader) walPoint { return walPoint{h.Salt, h.MaxFrame, h.Cksum} }
@@ -37,17 +39,21 @@ type pageRef struct {
 // batch holds the changes made by the commits between two locations in the WAL. If its page images are not in
 // memory, they are read from the WAL on demand, and the batch is valid only until the WAL restarts.
 type batch struct {
-	db           *sqlitedb.DB
-	to           walPoint
-	commits      int       // number of commits, excluding those that only fence or unfence the database
-	pageCount    uint32    // database size after the batch
-	minPageCount uint32    // smallest database size after any of its commits
-	marked       bool      // the newest page 1 in the batch has the fence mark or another read-only mark
-	refs         []pageRef // one per page, sorted by page number
-	images       []byte    // page images in the order of refs, if inMemory
-	inMemory     bool
-	unsealed     bool // some frames were committed without checksums
-	frames       *frames
+	db *sqlitedb.DB
+	to walPoint
+	// commits is the number of commits, excluding those that only set or clear the database's read-only flag.
+	commits      int
+	pageCount    uint32 // database size after the batch
+	minPageCount uint32 // smallest database size after any of its commits
+	// marked is true if the batch's newest image of page 1 has a header that makes the database read-only.
+	marked   bool
+	refs     []pageRef // one per page, sorted by page number
+	images   []byte    // page images in the order of refs, if inMemory
+	inMemory bool
+	// unsealed is true if some of the batch's frames lack their salts and checksum. SQLite up to 3.49 can
+	// commit such frames.
+	unsealed bool
+	frames   *frames
 }
 
 // reader reads batches from the WAL, reusing its buffers from one batch to the next.
@@ -74,12 +80,12 @@ func (r *reader) buffer() []byte {
 // releaseBuffers frees all buffers. No batch may be in use.
 func (r *reader) releaseBuffers() { r.batch, r.frames, r.page = batch{}, frames{db: r.db}, nil }
 
-// read returns the changes committed after from, up to the wal-index header h. oldCount is the database
-// size at from. The batch is valid until the next read. The caller must hold a read lock that pins these
-// frames.
+// read returns the changes committed between the given WAL location and the wal-index header h. oldCount is the
+// database size in pages at that location. The batch is valid until the next read. The caller must hold a read
+// lock that keeps these frames in the WAL.
 //
-// Only the newest image of each page is checksummed, because under load the WAL holds the same few pages
-// many times.
+// Only the newest image of each page is checksummed, because under load the WAL holds the same few pages many
+// times.
 func (r *reader) read(from walPoint, oldCount uint32, h sqlitefile.IndexHeader) (*batch, error) {
 	b := &r.batch
 	*b = batch{
@@ -104,8 +110,8 @@ func (r *reader) read(from walPoint, oldCount uint32, h sqlitefile.IndexHeader) 
 	return b, r.load(b)
 }
 
-// scanFrames validates the frames from first to h.MaxFrame, adds a pageRef for each to b, and counts the
-// commits.
+// scanFrames validates the frames in the range [first, h.MaxFrame], adds a pageRef for each to b, and counts
+// the commits.
 func (r *reader) scanFrames(b *batch, first uint32, h sqlitefile.IndexHeader) error {
 	var s commitScan
 	for frame := first; frame <= h.MaxFrame; frame++ {
@@ -136,7 +142,8 @@ func frameHeader(db *sqlitedb.DB, frame uint32) (sqlitefile.FrameHeader, error) 
 	return sqlitefile.ParseFrameHeader(b[:]), nil
 }
 
-// checkFrame verifies that the header f of frame no is consistent with the wal-index header h.
+// checkFrame verifies that the frame header f is consistent with the wal-index header h. The no argument is the
+// frame's number.
 func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) error {
 	switch {
 	case f.Salt != h.Salt && !f.Unsealed():
@@ -149,16 +156,18 @@ func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) e
 	return nil
 }
 
-// commitScan counts the commits in a sequence of WAL frames, excluding those that only fence or unfence the
-// database. Such a commit consists of page 1 alone, and sets or clears that page's read-only mark.
+// commitScan counts the application's commits in a sequence of WAL frames. It skips the commits with which
+// lsnode makes the database read-only or writable. Such a commit consists of page 1 alone, and sets or clears a
+// flag in the database header.
 type commitScan struct {
 	commits int
-	frames  int  // frames so far in the current transaction
-	marked  bool // the newest page 1 has a read-only mark
+	frames  int // frames so far in the current transaction
+	// marked is true if the most recently scanned image of page 1 has the read-only flag set in its header.
+	marked bool
 
-	// prevPage1Sum is the checksum of page 1 before the scanned frames. It is compared with the first page 1
-	// in the scan, to recognize a commit that changed only the read-only mark, which checksums ignore. It is 0
-	// if it is unknown, not needed or already used.
+	// prevPage1Sum is the checksum that page 1 had before the scanned frames. Page checksums ignore the
+	// read-only flag in the database header. If the first scanned image of page 1 has the same checksum, only
+	// that flag can have changed. The field is 0 if the checksum is unknown, not needed or already used.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -167,8 +176,9 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// Checksums ignore the read-only mark. If page 1 has the same checksum as before the scan, only the
-		// mark can have changed. Attribute that frame to lsnode, not to the application.
+		// Page checksums ignore the read-only flag in the database header. If page 1 has the same checksum as
+		// before the scan, only that flag can have changed. Then lsnode, not the application, is taken to have
+		// written the page.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
@@ -243,7 +253,8 @@ func (r *reader) load(b *batch) error {
 	return nil
 }
 
-// image reads the page of b.refs[i] into buf. In page 1 it clears any read-only mark.
+// image reads the batch's i-th page into buf. If that is page 1, it clears the read-only flag in the database
+// header.
 func (b *batch) image(i int, buf []byte) error {
 	e := b.refs[i]
 	if e.frame == 0 {

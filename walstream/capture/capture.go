@@ -24,32 +24,38 @@ type Capture struct {
 	table *pagesum.Table
 	ckpt  *checkpointer
 
-	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the fields from hold
-	// to forcedSalt, and methods named ...Locked require it.
-	sem           chan struct{}
-	hold          *walHold
-	reader        *reader
-	update        *pagesum.Update
-	at            walPoint
-	resumed       bool
-	pending       *batch // commits read into memory but not shipped yet; their frames may be gone from the WAL
-	unsealed      bool   // SQLite committed frames without checksums, and resealLocked has yet to add them
+	// sem is a cancelable mutex, held by the goroutine that is reading the WAL. It guards the fields below, up
+	// to and including forcedSalt. Methods whose names end in Locked require it.
+	sem     chan struct{}
+	hold    *walHold
+	reader  *reader
+	update  *pagesum.Update
+	at      walPoint
+	resumed bool
+	pending *batch // commits read into memory but not shipped yet; their frames may be gone from the WAL
+	// unsealed is true if the WAL has committed frames without checksums, which SQLite up to 3.49 can write. It
+	// is cleared once capture has added the checksums.
+	unsealed      bool
 	load          bulkLoad
 	forceBackoff  backoff
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
-	lastFileState fileState // state of the database file at the last check for writes that bypass SQLite
-	// true if a write that bypassed SQLite is suspected; cleared by Resume or Rebase, or when a comparison of
-	// all pages finds nothing to report
+	// lastFileState is an earlier state of the database file. Comparing it with the current state reveals
+	// writes that bypass SQLite while checkpoints are possible.
+	lastFileState fileState
+	// suspect is true if a program may have written to the database file without SQLite. While it is set,
+	// capture compares every page with its checksum before shipping. It is cleared when that comparison passes,
+	// and by Resume or Rebase.
 	suspect bool
-	// tainted is set once a commit has modified a page that was overwritten outside SQLite. Every capture then
-	// fails with this error until the next Resume or Rebase.
+	// tainted is set once a commit has modified a page that was overwritten outside SQLite. Every attempt to
+	// ship new commits then fails with this error, until the next Resume or Rebase.
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
-	// salt of the WAL at the last forced restart; zero if there was none, or once it is known to have failed
+	// forcedSalt is the WAL's salt when capture last blocked writers to let the WAL restart. If the salt is
+	// later unchanged, the restart did not happen, and forcedSalt is reset to zero.
 	forcedSalt  sqlitefile.Salt
 	checkpoints sync.WaitGroup // background checkpoints started by Run
-	// awaited is the wal-index header at awaitCopied's last wait for a checkpoint. It prevents a second wait
-	// in the same state. Only Run's loop uses it.
+	// awaited is the wal-index header that was current when capture last busy-waited for a checkpoint to
+	// finish. Capture does not busy-wait again until the header changes. Only Run's loop uses this field.
 	awaited sqlitefile.IndexHeader
 
 	mu struct {
@@ -62,17 +68,22 @@ type Capture struct {
 
 // Stats holds the counters of a Capture since New.
 type Stats struct {
-	Transactions uint64        // transactions shipped
-	Commits      uint64        // commits in the shipped transactions
-	Pages        uint64        // pages in the shipped transactions
-	Restarts     uint64        // WAL restarts observed
-	Checkpoints  uint64        // background checkpoint runs, each of up to three passes
-	Copying      time.Duration // total duration of the background checkpoint runs
-	Forced       uint64        // times that writers were blocked so that the WAL could restart
-	Held         time.Duration // total time that writers were blocked so that the WAL could restart
-	LongestHold  time.Duration // longest time that writers were blocked for one restart
-	Rests        uint64        // times that the resources of an idle database were released
-	WALFrames    uint32        // current number of frames in the WAL
+	Transactions uint64 // transactions shipped
+	// Commits is the number of commits in the shipped transactions. A transaction from Rebase counts as one
+	// commit.
+	Commits  uint64
+	Pages    uint64 // pages in the shipped transactions
+	Restarts uint64 // WAL restarts observed
+	// Checkpoints is the number of background checkpoint runs. One run performs up to three checkpoints in a
+	// row.
+	Checkpoints uint64
+	Copying     time.Duration // total duration of the background checkpoint runs
+	Forced      uint64        // times that writers were blocked so that the WAL could restart
+	Held        time.Duration // total time that writers were blocked so that the WAL could restart
+	// LongestHold is the longest time that writers were blocked for one attempt to restart the WAL.
+	LongestHold time.Duration
+	Rests       uint64 // times that the resources of an idle database were released
+	WALFrames   uint32 // current number of frames in the WAL
 }
 
 // New returns a Capture. It opens no files and takes no locks until Resume or Rebase.
@@ -161,17 +172,22 @@ func (c *Capture) release() { <-c.sem }
 
 // pollResult describes what one poll of the WAL observed.
 type pollResult struct {
-	header         sqlitefile.IndexHeader
-	copied         uint32 // frames that had been checkpointed at the time
-	idle           bool   // there were no new frames, and the read lock needed no switch
-	captured       bool   // there were new frames, or the WAL had restarted
-	behind         bool   // the read lock could not be switched yet, or the wal-index was torn; poll again soon
-	restartBlocked bool   // everything is checkpointed, but our read lock still prevents a restart
+	header sqlitefile.IndexHeader
+	// copied is the number of WAL frames that were already checkpointed when the poll began.
+	copied uint32
+	// idle is true if the poll had nothing to do: the WAL had no new frames, and capture kept the same read
+	// lock.
+	idle bool
+	// captured is true if the poll found new frames or a restarted WAL.
+	captured       bool
+	behind         bool // the read lock could not be switched yet, or the wal-index was torn; poll again soon
+	restartBlocked bool // everything is checkpointed, but our read lock still prevents a restart
 }
 
-// stepLocked ships all committed changes and then updates the read lock. If the whole WAL is checkpointed, it
-// switches to the lock that lets the WAL restart; otherwise it switches to one that prevents a restart. If
-// shipping fails, the position does not advance, and a batch may remain pending in memory.
+// stepLocked ships all new commits and then chooses which of SQLite's read locks to hold. If the whole WAL is
+// checkpointed, it takes read lock 0, which lets the WAL restart. Otherwise it takes a read lock that prevents
+// a restart. If the Sink rejects a transaction, the position stays before that transaction, and the next call
+// retries.
 func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	if !c.resumed {
 		return pollResult{}, ErrNotResumed
@@ -193,7 +209,8 @@ func (c *Capture) stepLocked(ctx context.Context) (pollResult, error) {
 	return l, c.tryResealLocked()
 }
 
-// tryResealLocked adds missing checksums to WAL frames, unless another writer holds the write lock.
+// tryResealLocked adds checksums to the WAL frames that were committed without them, which SQLite up to 3.49
+// can do. It does nothing if another writer holds the write lock.
 func (c *Capture) tryResealLocked() error {
 	if !c.unsealed {
 		return nil
@@ -210,9 +227,9 @@ func (c *Capture) tryResealLocked() error {
 // been captured. again is true if the switch is not possible yet, so the caller should poll again soon.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// Keep the current read lock if the WAL has restarted since h was read. A restart changes the header's
-	// salt before it resets the count of checkpointed frames. After a change of salt, copied may therefore
-	// refer to the new WAL, of which nothing has been captured yet.
+	// Keep the current read lock if the WAL has restarted since h was read. The count of checkpointed frames
+	// read above may then refer to the new WAL, of which nothing has been captured yet. Checking the salt
+	// afterwards detects this, because SQLite changes the salt before it resets the count.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -282,8 +299,8 @@ func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 	return ""
 }
 
-// shipLocked ships a batch, if it has commits, and then advances the checksum table, WAL location and
-// position. It returns ErrFenced if page 1 in the batch is marked read-only.
+// shipLocked ships a batch, if it has commits, and then advances the page checksums, WAL location and position.
+// It returns ErrFenced if the batch leaves the database read-only.
 func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	if b.marked {
 		return ErrFenced
@@ -351,7 +368,8 @@ func (c *Capture) countLocked(commits, pages int) {
 	c.mu.stats.Pages += uint64(pages)
 }
 
-// shipPendingLocked ships the batch, if any, that was read while writers were blocked.
+// shipPendingLocked ships c.pending, if it is set. That batch holds the commits that capture read into memory
+// while it blocked writers to let the WAL restart.
 func (c *Capture) shipPendingLocked(ctx context.Context) error {
 	if c.pending == nil {
 		return nil
