@@ -44,7 +44,7 @@ func (d *memDB) sum(no uint32, seed uint64) walstream.Checksum {
 	return pagesum.Page(no, buf)
 }
 
-// fill generates a page from a seed. One page in eight is incompressible.
+// fill generates a page from a seed. About one page in eight is incompressible.
 func fill(buf []byte, seed uint64) {
 	n := 16
 	if seed%8 == 0 {
@@ -107,7 +107,8 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 	}, nil
 }
 
-// check verifies that applying x to a replica with the checksum table own yields the current database.
+// check verifies that applying the transaction x to a replica yields the current database. The own argument
+// holds the replica's page checksums before x.
 func (d *memDB) check(t testing.TB, own *pagesum.Table, x *walstream.Txn) {
 	t.Helper()
 	d.mu.Lock()

@@ -110,11 +110,12 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	r := wiretest.Seeded(t)
 	const pages = 8_000
 	db := newMemDB(r, 512, pages)
-	// Connections break after at most 200 KiB, so that seeding needs more than three of them.
+	// Connections break after at most 200 KiB, so fetching the whole database needs more than three
+	// connections.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// Each simulated client process may open connsLeft connections, which break early. A further dial cancels
-	// the repair, as if the process had died.
+	// connsLeft is how many more connections the simulated client process may open. Once none are left, dialing
+	// cancels the transfer, as if the process had died.
 	var die context.CancelFunc
 	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {
@@ -159,7 +160,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	}
 }
 
-// damage corrupts a spool as a crash might.
+// damage corrupts one of the files in dir that store the received pages and their checksums, as a crash might.
 func damage(t *testing.T, r *mathrand.Rand, dir string) {
 	t.Helper()
 	path := filepath.Join(dir, []string{spoolPages, spoolSums}[r.IntN(2)])
@@ -348,7 +349,7 @@ func TestSpoolOfAnotherDatabaseIsEmptied(t *testing.T) {
 	}
 }
 
-// A spool write error must end the repair instead of causing endless retries.
+// If the received pages cannot be written to disk, Repair must fail with ErrLocal instead of retrying.
 func TestSpoolThatFails(t *testing.T) {
 	r := wiretest.Seeded(t)
 	_, c := serve(t, ServerConfig{Snapshot: newMemDB(r, 4096, 50).snapshot})

@@ -33,16 +33,17 @@ type Log interface {
 	Notify(db string) <-chan struct{}
 }
 
-// Snapshot is a view of a database at one position, from which a peer is repaired. Concurrent writes do not
-// change it until it is closed.
+// Snapshot is a view of a database at one position. The server reads from it the pages that a peer's replica
+// lacks. Concurrent writes must not change the view while it is open.
 type Snapshot struct {
-	Position  walstream.Position
-	Time      time.Time // time of the newest commit, if known
+	Position walstream.Position
+	// Time is when the snapshot was taken or when its newest transaction was committed. It may be zero.
+	Time      time.Time
 	PageSize  uint32
 	PageCount uint32
 	// Sums holds the checksum of every page in the snapshot.
 	Sums Sums
-	// ReadPages fills buf with consecutive pages, starting at page first.
+	// ReadPages fills buf with consecutive pages. The first argument is the page number to start at.
 	ReadPages func(first uint32, buf []byte) error
 	// Close releases the snapshot. It is called once.
 	Close func() error
@@ -64,20 +65,22 @@ func SnapshotIn(f *os.File, h walstream.Header, sums Sums) *Snapshot {
 type ServerConfig struct {
 	// Log is this node's log. Required.
 	Log Log
-	// Snapshot opens a snapshot of a database for one repair. The peer receives the text of any error, and can
-	// recognize ErrUnknownDatabase and ErrBusy with errors.Is. Required.
+	// Snapshot opens a snapshot of a database, from which the server sends a peer the pages that it lacks. An
+	// error is passed on to the peer, which can recognize ErrUnknownDatabase and ErrBusy with errors.Is.
+	// Required.
 	Snapshot func(ctx context.Context, db string) (*Snapshot, error)
 	// Stall is the timeout for sending or receiving one frame. The default is 30s.
 	Stall time.Duration
 	// PingInterval is how often the server pings a client that follows the log ([Since.Follow]). A client that
 	// does not respond for twice the Stall timeout is disconnected. The default is 5s.
 	PingInterval time.Duration
-	// MaxRepairs is the maximum number of concurrent repairs. The default is 4.
+	// MaxRepairs limits how many requests for database pages ([Client.Repair]) are served concurrently. The
+	// default is 4.
 	MaxRepairs int
-	// SnapshotAge limits how long a snapshot is held for a peer, because a snapshot prevents the WAL from
-	// restarting. When it expires, the peer resumes with a new snapshot. Each expiry doubles the limit for that
-	// repair, up to 256 times SnapshotAge, so that the repair can finish even if the database changes quickly.
-	// The default is 1m.
+	// SnapshotAge limits how long a database snapshot stays open while its pages are sent to a peer. An open
+	// snapshot prevents the WAL from restarting. When the snapshot expires, the peer resumes with a new one.
+	// Each expiry doubles the limit for that transfer, up to 256 times SnapshotAge, so that the transfer can
+	// finish even if the database changes quickly. The default is 1m.
 	SnapshotAge time.Duration
 	// Logger receives reports of failed requests. By default nothing is logged.
 	Logger *slog.Logger
@@ -87,7 +90,7 @@ type ServerConfig struct {
 // keeps no state between requests.
 type Server struct {
 	cfg     ServerConfig
-	repairs chan struct{} // semaphore with one token per running repair
+	repairs chan struct{} // semaphore with one token per Client.Repair request being served
 }
 
 // NewServer returns a server. It does not listen or start any goroutine.
@@ -103,9 +106,9 @@ func NewServer(cfg ServerConfig) (*Server, error) {
 	return &Server{cfg: cfg, repairs: make(chan struct{}, cfg.MaxRepairs)}, nil
 }
 
-// Serve handles the requests on an accepted connection and then closes it. It returns after the last
-// response, when the peer disconnects or stalls, or when ctx is done. If a request fails, Serve tries to send
-// the error to the peer, and also returns it.
+// Serve handles the requests on an accepted connection and then closes it. It returns after the last response,
+// when the peer disconnects or stalls, or when ctx is done. If a request fails, Serve returns the error and
+// also sends it to the peer, provided that the connection is still open.
 func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
@@ -132,7 +135,7 @@ func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 }
 
-// serveRequest handles one request. more reports whether the connection can carry another.
+// serveRequest handles one request, and reports whether the connection can carry another request.
 func (s *Server) serveRequest(ctx context.Context, l *link) (more bool, err error) {
 	if err := negotiateVersion(l); err != nil {
 		return false, err

@@ -15,8 +15,7 @@ type Since struct {
 	// After is the caller's current position. Zero means the beginning.
 	After walstream.Position
 	// Until is the position to stop at, compared by epoch and TXID. A logged transaction can span several
-	// TXIDs; if Until lies within one, that whole transaction is included. The default is the end of the node's
-	// log.
+	// TXIDs; if Until lies within such a transaction, the whole transaction is included. Zero means no limit.
 	Until walstream.Position
 	// Follow keeps the request open and streams transactions as the node appends them, until Until is reached
 	// or indefinitely if Until is zero. By default only the transactions already in the log are sent.
@@ -26,9 +25,9 @@ type Since struct {
 // Pulled is one transaction pulled from a log. It starts at the position where the previous one ended, and
 // is valid until the next iteration.
 type Pulled struct {
-	// Txn is the transaction. If Record is nil, its pages are streamed from the connection. The caller can then
-	// iterate only once, over either Txn.Pages or [Pulled.Records], and Txn.Post.Checksum is set only after
-	// that iteration completes.
+	// Txn is the transaction. If it has several records (the Record field is nil), its pages are streamed from
+	// the connection. The caller can then iterate only once, over either Txn.Pages or [Pulled.Records]. The
+	// checksum in Txn.Post is set only after that iteration completes.
 	Txn *walstream.Txn
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte
@@ -49,11 +48,12 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 // transaction size. A consumer that spends too long on one transaction may lose the connection; see
 // [ServerConfig.Stall].
 //
-// The iteration ends when the request is satisfied, or at the first error. Errors include
-// txlog.ErrTruncated (the node no longer has the transactions after q.After), txlog.ErrNotOnLine (q.After
-// is not in the node's history), [ErrUnknownDatabase], [ErrRefused], [ErrPeer], [ErrProtocol],
-// walstream.ErrVersion, walstream.ErrCorrupt, network errors and ctx's cause. Transactions that were
-// received completely before an error are valid.
+// The iteration ends when the request is satisfied, or at the first error. Errors include txlog.ErrTruncated
+// (the node no longer has the transactions after q.After), txlog.ErrNotOnLine (q.After is not in the node's
+// history), [ErrUnknownDatabase], [ErrRefused], [ErrPeer], [ErrProtocol], walstream.ErrVersion,
+// walstream.ErrCorrupt, network errors and ctx's cause. With q.Follow, a node that cannot read the requested
+// transactions closes the connection without sending the reason. Transactions that were received completely
+// before an error are valid.
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {
 		request := sinceRequest{database: q.Database, after: q.After, until: q.Until, follow: q.Follow}
@@ -71,7 +71,7 @@ func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	}
 }
 
-// puller reads the response to one since request.
+// puller reads the transactions that a server sends in response to one call of [Client.Since].
 type puller struct {
 	l  *link
 	at walstream.Position // position after the last complete transaction; initially the requested position

@@ -18,7 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// pull consumes Since and returns the end position of each transaction, and any error.
+// pull reads all transactions that c.Since yields. It returns the end position of each transaction, and any
+// error.
 func pull(ctx context.Context, c *Client, q Since) (got []walstream.Position, err error) {
 	for x, err := range c.Since(ctx, q) {
 		if err != nil {

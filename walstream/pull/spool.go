@@ -17,9 +17,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Spool stores the pages that a repair has received in a dedicated directory, so that the repair can resume
-// after a broken connection, with another node or in a new process. It is never synced: pages damaged by a
-// crash are detected by checksum and fetched again.
+// Spool stores the database pages that [Client.Repair] has received, in a dedicated directory. The repair can
+// then resume after a broken connection, with another node or in a new process. A Spool does not fsync its
+// files: pages damaged by a crash are detected by checksum and fetched again.
 //
 // The directory contains three files:
 //
@@ -40,8 +40,8 @@ type Spool struct {
 	blocks map[uint32]*sumBlock
 	count  int // number of pages stored
 
-	// Write buffer: run holds consecutive pages, starting at page number first, and runSums holds their
-	// checksums. put fills the buffer and flush writes it.
+	// The next three fields are the write buffer, which holds consecutive pages until flush writes them: the
+	// number of the first page, the page contents and the page checksums.
 	first   uint32
 	run     []byte
 	runSums []walstream.Checksum
@@ -65,8 +65,8 @@ const (
 	spoolMagic = "lsnode spool 1\n"
 )
 
-// OpenSpool opens the spool in dir, creating the directory if necessary. It reads and verifies all existing
-// content, keeps the intact pages of the given database and discards the rest.
+// OpenSpool opens the [Spool] in dir, creating the directory if necessary. It verifies the pages that an
+// earlier run left there. It keeps the intact pages of the given database and discards the rest.
 func OpenSpool(dir, database string) (_ *Spool, err error) {
 	if !walstream.ValidName(database) {
 		return nil, fmt.Errorf("open spool: database name %q is not valid", database)
@@ -110,8 +110,9 @@ func (s *Spool) Close() error {
 	return err
 }
 
-// File returns the path of the file that holds page n at offset (n-1) × page size. After seeding a new
-// replica, it contains the whole database, possibly followed by stale pages. It is not synced.
+// File returns the path of the file that holds the received pages, with page n at offset (n-1) × page size.
+// After all pages have been fetched for a new replica, the file contains the whole database, possibly followed
+// by stale pages. The file is not synced to disk.
 func (s *Spool) File() string { return filepath.Join(s.dir, spoolPages) }
 
 // SumsInto resets table to a database of pageCount pages and fills in the checksums of the spooled pages.
@@ -183,8 +184,8 @@ func truncateIfNonEmpty(f *os.File) error {
 	return f.Truncate(0)
 }
 
-// load reads the stored checksums and verifies the pages against them. It skips holes, so its cost is
-// proportional to the data present.
+// load reads the file of page checksums and verifies the stored pages against it. It skips the holes of that
+// sparse file, so its cost is proportional to the data present.
 func (s *Spool) load() error {
 	buf := make([]byte, blockPages*8)
 	page := make([]byte, s.pageSize)
@@ -207,8 +208,9 @@ func (s *Spool) load() error {
 	}
 }
 
-// loadBlock verifies the stored pages against sums, which is part of the checksum file, and registers the
-// pages that match. The first checksum is for page first+1. page is a scratch buffer.
+// loadBlock verifies a range of pages that an earlier run left on disk, and marks the intact pages as present.
+// sums holds the expected 8-byte checksums, starting with that of page number first+1. The page argument is a
+// scratch buffer.
 func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	for i := 0; i < len(sums); i += 8 {
 		sum := walstream.Checksum(binary.BigEndian.Uint64(sums[i:]))
@@ -270,9 +272,9 @@ func (s *Spool) flush() error {
 	return nil
 }
 
-// startWriteback is called after each write to the pages file. Once writeOutBytes of consecutive pages have
-// accumulated, it asks the kernel to start writing them to disk. A run that long usually belongs to a new
-// replica, whose final fsync then has less to write.
+// startWriteback is called after each write to the file of received pages. Once writeOutBytes of consecutive
+// pages have accumulated, it asks the kernel to start writing them to disk. So many consecutive pages usually
+// belong to a new replica, whose final fsync then has less to write.
 func (s *Spool) startWriteback(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off
@@ -284,7 +286,7 @@ func (s *Spool) startWriteback(off, length int64) {
 	}
 }
 
-// setSum records the checksum of a held page. A sum of 0 marks the page as absent.
+// setSum records in memory the checksum of a stored page. A sum of 0 marks the page as absent.
 func (s *Spool) setSum(no uint32, sum walstream.Checksum) {
 	n, i := (no-1)/blockPages, (no-1)%blockPages
 	b := s.blocks[n]
@@ -304,8 +306,8 @@ func (s *Spool) setSum(no uint32, sum walstream.Checksum) {
 	b[i] = sum
 }
 
-// walk iterates in ascending order over the held pages with numbers up to upTo, verifying each. The
-// iterator can be used repeatedly until Close.
+// walk iterates in ascending order over the stored pages whose numbers are at most upTo, and verifies each
+// page's checksum. The iterator can be used repeatedly until Close.
 func (s *Spool) walk(upTo uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, s.pageSize)
@@ -338,8 +340,8 @@ func (s *Spool) read(no uint32, sum walstream.Checksum, buf []byte) error {
 	return nil
 }
 
-// overlay is the checksum table that the caller's replica will have once the spooled pages are applied to
-// it.
+// overlay presents the page checksums that the local replica will have once the pages received from the server
+// are applied to it.
 type overlay struct {
 	Sums
 	spool *Spool
@@ -349,8 +351,8 @@ type overlay struct {
 // PageCount returns the size of the server's database in pages.
 func (o overlay) PageCount() uint32 { return o.count }
 
-// Entries copies the checksums of the pages starting at first into sums, preferring the spool's, and
-// returns the number copied.
+// Entries copies the checksums of consecutive pages into sums, starting at the given page number, and returns
+// the number copied. The checksum of a page received from the server replaces that of the local replica's page.
 func (o overlay) Entries(first uint32, sums []walstream.Checksum) int {
 	if first == 0 || first > o.count {
 		return 0

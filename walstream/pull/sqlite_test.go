@@ -50,8 +50,8 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 }
 
 // Copying a SQLite database while an application keeps changing it yields a consistent replica, even if the
-// copy spans several snapshots. After the writes stop, a second repair makes the replica equal to the
-// database.
+// copy spans several snapshots. After the writes stop, fetching the pages that differ makes the replica equal
+// to the database.
 func TestSeedFromLiveSQLite(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
@@ -137,7 +137,8 @@ func transfer(app *sql.DB, stop chan struct{}, done *atomic.Int64) error {
 	}
 }
 
-// assemble writes a repair's pages into a database file that is not in use.
+// assemble writes the pages of x into the database file at path, which must not be in use. It also updates the
+// page checksums in table and verifies them against x.
 func assemble(t *testing.T, path string, x *walstream.Txn, table *pagesum.Table) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)

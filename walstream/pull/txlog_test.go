@@ -93,7 +93,9 @@ func TestLogIsCopiedToAnotherNode(t *testing.T) {
 		}
 	}
 	t.Logf("copied over %d connections that broke", breaks)
-	if breaks < 2 { // The log is about 6 MB and a connection breaks after at most about 2 MB, so at least two must break.
+	// The log is about 6 MB and a connection breaks after at most about 2 MB, so at least two connections must
+	// break.
+	if breaks < 2 {
 		t.Error("the connections were too good")
 	}
 	if to.Last("db") != from.Last("db") {
@@ -129,8 +131,8 @@ func compareLogs(t *testing.T, a, b *txlog.Log, after walstream.Position) {
 	}
 }
 
-// A request with Follow and Until returns the requested transaction, even if that transaction is appended to
-// the log concurrently with the request.
+// A client can wait for a transaction that is not in the server's log yet. The test requests the log up to TXID
+// 2 while it concurrently appends that transaction.
 func TestAnnouncedBeforeItIsLogged(t *testing.T) {
 	r := wiretest.Seeded(t)
 	log := openLog(t)

@@ -24,7 +24,8 @@ type socket interface {
 	CloseWrite() error
 }
 
-// conn is a stream socket whose short reads and writes are raw system calls.
+// conn is a stream socket that reads and writes buffers of up to maxRaw bytes with raw system calls, which
+// bypass the Go scheduler.
 type conn struct {
 	socket
 	raw     syscall.RawConn
@@ -34,15 +35,16 @@ type conn struct {
 // transfer is the state of the read or write in progress. Storing it in the connection avoids allocating a
 // closure for each call.
 type transfer struct {
-	mu    sync.Mutex            // held for a whole Read or Write; guards buf, n and errno
+	mu    sync.Mutex            // held for a whole Read or Write that uses raw system calls; guards buf, n and errno
 	try   func(fd uintptr) bool // the receive or send method of this transfer
 	buf   []byte
 	n     int // bytes transferred
 	errno syscall.Errno
 }
 
-// Wrap returns a connection that uses raw system calls if c is a TCP or Unix stream socket, and otherwise c.
-// Besides the methods of [net.Conn], a wrapped connection has CloseWrite and SyscallConn.
+// Wrap returns a connection that reads and writes small buffers with raw system calls, which bypass the Go
+// scheduler. Besides the methods of [net.Conn], the wrapped connection has CloseWrite and SyscallConn. If c
+// lacks those two methods, Wrap returns c unchanged. Otherwise c must be a TCP or Unix stream socket.
 func Wrap(c net.Conn) net.Conn {
 	s, ok := c.(socket)
 	if !ok {
@@ -136,7 +138,7 @@ func (t *transfer) fail(errno syscall.Errno) (done bool) {
 // the error of the [syscall.RawConn], such as an expired deadline. If it is nil, errno is the cause.
 func (c *conn) opError(op string, pollErr error, errno syscall.Errno) error {
 	if e, ok := pollErr.(*net.OpError); ok {
-		e.Op = op // instead of "raw-read" or "raw-write"
+		e.Op = op // report "read" or "write" instead of "raw-read" or "raw-write"
 		return e
 	}
 	if pollErr != nil {

@@ -4,6 +4,7 @@ package rawio
 
 import "net"
 
-// Wrap returns c. Raw system calls are used only on Linux, and not with the race detector, which relies on
-// package syscall to see that a write happens before the read that receives it.
+// Wrap returns c unchanged in this build. Raw system calls are used only on Linux and only without the race
+// detector. They bypass package syscall, which tells the detector that a write happens before the read that
+// receives its data.
 func Wrap(c net.Conn) net.Conn { return c }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// pair returns the wrapped end and the plain end of a TCP connection.
+// pair returns both ends of a TCP connection. The first end has been passed through [Wrap].
 func pair(t *testing.T) (wrapped net.Conn, plain *net.TCPConn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -30,7 +30,8 @@ func pair(t *testing.T) (wrapped net.Conn, plain *net.TCPConn) {
 	return wrapped, plain
 }
 
-// The data exceeds the socket buffers, so reads and writes have to wait and some writes are partial.
+// Data that is sent through a wrapped connection and echoed back arrives intact. The data exceeds the socket
+// buffers, so reads and writes may have to wait, and writes may be partial.
 func TestEcho(t *testing.T) {
 	wrapped, plain := pair(t)
 	sent := make([]byte, 16<<20)

@@ -17,8 +17,8 @@ type comparison struct {
 	*Tracker
 	before, after      *dbState
 	oldTable, newTable *Table
-	// for each column of newTable, its index in oldTable, or -1 if it is new; nil if the table's definition is
-	// unchanged
+	// from holds, for each column of newTable, its index in oldTable, or -1 for a new column. It is nil if the
+	// table is new or its definition is unchanged.
 	from        []int
 	sameRecords bool // True if equal record bytes decode to equal rows in the old and the new table.
 	// True if an unchanged page holds the same rows in the old and the new table, so that common subtrees can
@@ -27,13 +27,13 @@ type comparison struct {
 	pruned   bool // At least one subtree common to both trees was skipped.
 }
 
-// diffTrees compares the b-trees with the given roots and emits the row changes. A root of 0 means that the
-// tree does not exist.
+// diffTrees compares the b-trees with the given root pages and emits the row changes. A root of 0 means that
+// the tree does not exist.
 //
-// It holds one level of each tree as a list of items in key order. Levels are numbered from the leaves, so
-// the taller tree is expanded alone until both lists are at the same height. From there on, align prunes
-// the common subtrees at each level and expand descends into the rest. At the leaves, join compares the
-// remaining rows.
+// It holds one level of each tree as a list of items in key order. Levels are numbered from the leaves, so the
+// taller tree is expanded alone until both lists are at the same height. At each level from there on, align
+// removes the unchanged subtrees that both trees share (if c.canPrune allows it), and expand descends into the
+// rest. At the leaves, join compares the remaining rows.
 func (c *comparison) diffTrees(before, after uint32) error {
 	var olds, news []item
 	ho, hn := 0, 0
@@ -50,8 +50,8 @@ func (c *comparison) diffTrees(before, after uint32) error {
 			return err
 		}
 	}
-	// left is how many more pages may be read from the old and the new tree. The limit stops cycles in a
-	// corrupt database.
+	// left holds how many more interior pages may be read from the old and from the new tree. The limit stops
+	// cycles in a corrupt database.
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
@@ -81,10 +81,11 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	return c.join(olds, news)
 }
 
-// align removes the subtrees that occur in both lists and contain no written page. It returns the remaining
-// items and, for each, whether it also occurs in the other list.
+// align takes one level of the old b-tree and the same level of the new b-tree, and removes the unchanged
+// subtrees that both contain. It returns the remaining old and new items and, for each item, whether the other
+// tree has it too.
 //
-// Common items have the same order in both lists, so align matches the common prefix and suffix directly and
+// Shared items have the same order in both trees, so align matches the common prefix and suffix directly and
 // needs a map only for the middle.
 func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool) {
 	clean := func(i item) bool { return i.cell < 0 && !c.marks.has(i.page) }
@@ -141,11 +142,12 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand descends one level of a b-tree. It replaces each interior page in all with its children and, in a
-// WITHOUT ROWID table, its cells. If a page is in both trees and was not itself written, only the children
-// and cells that lead to a written page are kept; the others cannot differ.
+// expand takes one level of a b-tree and returns the level below. It replaces each interior page with its
+// children and, in a WITHOUT ROWID table, its cells. It also queues updates to the tracker's map from each page
+// to its parent. isNew is true if the tree is the version after the commits.
 //
-// expand also queues updates to Tracker.owners. isNew is true when s is the state after the commits.
+// both[i] is true if the old and the new tree share item i. If the commits did not write such a page, expand
+// keeps only the children and cells that lead to a written page, because the others cannot differ.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

@@ -137,8 +137,8 @@ func (db scratch) describe(t *Table) error {
 	return db.readDefaults(t, defaults)
 }
 
-// readColumns sets t.Columns and t.Primary. stored maps SQLite's column IDs to indices of t.Columns, and
-// defaults has the text of each column's default expression.
+// readColumns sets t.Columns and t.Primary. The stored result maps SQLite's column IDs to indices of t.Columns.
+// The defaults result holds the text of each column's default expression.
 func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string, err error) {
 	// PRAGMA table_xinfo reports this value of "hidden" for a virtual generated column.
 	const virtualColumn = 2
@@ -232,8 +232,8 @@ func (db scratch) readDefaults(t *Table, defaults []string) error {
 	return nil
 }
 
-// respellTypes restores the spelling that each column's type has in the CREATE TABLE statement. SQLite
-// reports the standard type names in upper case, but published schema events use the declared spelling.
+// respellTypes restores the spelling that each column's type has in the CREATE TABLE statement. SQLite reports
+// the standard type names in upper case, but consumers of change events get the declared spelling.
 func (t *Table) respellTypes() {
 	parsed, err := parseTable(t.Name, t.SQL, t.Root)
 	if err != nil || len(parsed.Columns) != len(t.Columns) {

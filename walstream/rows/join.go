@@ -133,34 +133,35 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether leaves is not empty and every page in it was written, as in a VACUUM. It checks
-// c.written rather than c.marks, because all nodes must emit the same events for the same commits. c.marks
-// can differ between nodes, since it depends on Tracker.owners, which may have stale entries.
+// allWritten reports whether leaves is not empty and the commits wrote every page in it, as a VACUUM does. It
+// checks the exact set of written pages (c.written), because all nodes must emit the same events for the same
+// commits. The set that adds their ancestors (c.marks) can differ between nodes, since it is built from cached
+// parent links that may be stale.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
-// setOwner queues an update to Tracker.owners, to record that page number owner points to overflow page
-// number no.
+// setOwner records which page points to an overflow page. It queues the update for the tracker's map of parent
+// pages.
 func (c *comparison) setOwner(no, owner uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
 }
 
-// clearOwner queues an update to Tracker.owners, to record that nothing points to overflow page number no
-// anymore.
+// clearOwner records that an overflow page no longer has a page pointing to it. It queues the update for the
+// tracker's map of parent pages.
 func (c *comparison) clearOwner(no, _ uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
 }
 
-// unchanged reports whether two cells of the same row are known to be equal without reading their overflow
-// pages.
+// unchanged reports whether the old and the new cell of a row are known to be equal. It does not read their
+// overflow pages, so it can return false for equal rows.
 func (c *comparison) unchanged(a, b *cell) bool {
 	return c.canPrune && a.size == b.size && a.overflow == b.overflow && (a.overflow == 0 || !c.marks.has(a.overflow)) &&
 		bytes.Equal(a.local, b.local)
 }
 
-// diffRow compares the old cell a and the new cell b of a row and emits an event if they differ. A nil cell
-// means that the row does not exist in that state.
+// diffRow compares a row's old cell (a) with its new cell (b), and emits an event if the row changed. A nil
+// cell means that the row does not exist in that version of the table.
 func (c *comparison) diffRow(a, b *cell, was *Table) error {
 	if a != nil && b != nil && c.unchanged(a, b) {
 		if b.overflow != 0 {
@@ -233,7 +234,8 @@ func (c *comparison) joinByKey(a, b *cursor, was *Table) error {
 	})
 }
 
-// addKeys reads the remaining rows from the cursor and adds their keys to m.
+// addKeys reads the remaining rows from the cursor and adds their primary keys to m, which pairs old and new
+// rows by key.
 func (c *comparison) addKeys(m *matcher, rows *cursor, table *Table, isNew bool) error {
 	for {
 		if err := rows.step(); err != nil || !rows.ok {
@@ -276,7 +278,8 @@ func (c *cursor) cellAt(ref uint64) (_ *cell, err error) {
 	return &c.row, err
 }
 
-// renumbered reports whether the only difference is that the rows were given the rowids 1, 2, 3 and so on.
+// renumbered reports whether the new rows differ from the old rows only in that they now have the rowids 1, 2,
+// 3 and so on.
 func (c *comparison) renumbered(olds, news []item, was *Table) (bool, error) {
 	a, b := newCursor(c.before, was, olds), newCursor(c.after, c.newTable, news)
 	differs := false

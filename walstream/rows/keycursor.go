@@ -28,7 +28,8 @@ const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
 
-	maxCursorKey = 96 // A longer encoded key, in bytes, is stored in a Cursor only as a hash.
+	// maxCursorKey is the size in bytes of the longest encoded key that a Cursor holds. A longer key is hashed.
+	maxCursorKey = 96
 )
 
 // keyHash is a truncated SHA-256 hash of a row's key. A Cursor stores the hash if the key itself is too long
@@ -81,8 +82,9 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the part of a Cursor that follows the hashCursor byte: the hashes of the row's
-// key and of an earlier key, and the row's path in the b-tree.
+// parseHashCursor decodes the part of a Cursor that follows the hashCursor byte. hashes[0] is the hash of the
+// row's key. hashes[1] is the key hash of an earlier row, after which a read resumes if the cursor's row was
+// deleted. path locates the cursor's row in the b-tree, with one index per level.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {

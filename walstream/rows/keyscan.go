@@ -50,16 +50,20 @@ type keyScan struct {
 	*dbState
 	table    *Table
 	checksum []byte // Checksum of the table's sort order; the prefix of every cursor.
-	path     []int  // path of the current row
-	parents  []node // the page at each level of path
-	// earlier caches, for each level of path, the key hash of the cell that precedes the path's index in that
-	// page. An entry is zero until precedingSeparator computes it.
+	// path locates the current row in the b-tree: the child index at each level from the root, then the cell
+	// index.
+	path    []int
+	parents []node // the b-tree pages from the root down to the current row's page
+	// The earlier field caches one key hash for each b-tree page from the root down to the current row. The
+	// hash is that of the cell just before the traversal's position in the page. An entry is zero until
+	// precedingSeparator computes it.
 	earlier []keyHash
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume returns the b-tree path at which a read continues after a cursor. If the cursor is empty or invalid,
-// or its row cannot be located, resume returns nil, which means the first row.
+// resume returns the b-tree path (one index per level) at which a read continues after a cursor. If the cursor
+// holds only a hash of its row's key and that row is gone, resume tries the earlier row that the cursor also
+// names. It returns nil, which means the first row, if neither row is found or the cursor is empty or invalid.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {
@@ -83,7 +87,8 @@ func (r *keyScan) resume(after Cursor) ([]int, error) {
 	return nil, nil
 }
 
-// seek returns the path of the first row whose key is greater than key.
+// seek returns where in the b-tree the rows with keys greater than the given key start. The result lists the
+// child index at each level from the root, and then a cell index in the leaf.
 func (r *keyScan) seek(key []Value) (path []int, err error) {
 	for no := r.table.Root; ; {
 		n, err := r.indexNode(no, len(path))
@@ -106,9 +111,9 @@ func (r *keyScan) seek(key []Value) (path []int, err error) {
 	}
 }
 
-// search finds the row whose key has the given hash, and returns the b-tree path just after it, or nil if
-// there is no such row. hint is the path at which the row was last seen. Rows rarely move far, so search
-// tries that page first, and then ever larger subtrees around it.
+// search finds the row whose key has the given hash. It returns the b-tree position (one index per level) from
+// which to read the following rows, or nil if there is no such row. hint is the position at which the row was
+// last seen. Rows rarely move far, so search tries that page first, and then ever larger subtrees around it.
 func (r *keyScan) search(hash keyHash, hint []int) (found []int, err error) {
 	for depth := len(hint) - 1; depth >= 0 && hash != (keyHash{}) && found == nil && err == nil; depth-- {
 		err = r.walk(hint[:depth], func(record []byte) (bool, error) {
@@ -123,8 +128,8 @@ func (r *keyScan) search(hash keyHash, hint []int) (found []int, err error) {
 	return found, err
 }
 
-// walk calls visit with the record of each row in key order, until visit returns false. It begins at the
-// b-tree path start, or at the first row if start is nil.
+// walk calls visit with the record of each row in key order, until visit returns false. The start argument is
+// the b-tree position to begin at, with one index per level. If it is nil, walk begins at the first row.
 func (r *keyScan) walk(start []int, visit func(record []byte) (bool, error)) error {
 	r.path, r.parents, r.earlier = r.path[:0], r.parents[:0], r.earlier[:0]
 	r.pages = int64(r.count)
@@ -185,9 +190,9 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator returns the key hash of an earlier row, from which a read can resume if the current
-// row is deleted. It picks the nearest earlier row stored in an interior page on the current path, and
-// returns zero if there is none.
+// precedingSeparator returns the key hash of an earlier row, from which a read can resume if the current row is
+// deleted. It searches the interior b-tree pages between the root and the current row, and picks the nearest
+// earlier row in them. It returns zero if there is none.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {
@@ -205,7 +210,8 @@ func (r *keyScan) precedingSeparator() (keyHash, error) {
 	return keyHash{}, nil
 }
 
-// indexNode reads page no, which is at the given depth of the table's b-tree.
+// indexNode reads a page of a WITHOUT ROWID table's b-tree. It returns ErrCorrupt if the page has the wrong
+// type or the given depth exceeds maxHeight.
 func (r *keyScan) indexNode(no uint32, depth int) (node, error) {
 	n, err := r.node(no)
 	if err == nil && (depth > maxHeight || n.kind != indexLeaf && n.kind != indexInterior) {

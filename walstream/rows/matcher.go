@@ -13,8 +13,8 @@ import (
 // were added; see pairOrder. That order determines the IDs of the published events, so it must be the same
 // with and without temporary files, and must not change between releases.
 type matcher struct {
-	// Sorts the added row versions. Each tuple holds the key's hash (three words), a sequence number and the
-	// caller's reference.
+	// byKey sorts the old and new versions of rows by key. Each entry holds a 192-bit hash of the key, a
+	// sequence number, and the number by which the caller identifies that version of the row.
 	byKey sorter
 	added uint64
 }
@@ -43,16 +43,18 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row, with the references of its old and new versions. The reference of
-// a missing version is 0. Deleted rows come first, in the order of their old versions.
+// pairs calls the callback once per row. It passes the numbers that the caller gave to add for the row's old
+// and new versions, or 0 for a version that does not exist. Deleted rows come first, in the order in which they
+// were added.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// ordered sorts the pairs into output order. Each tuple holds 0 for a deleted row or 1 otherwise, a
-	// sequence number, and the references of the old and new versions.
+	// ordered sorts the changed rows into output order. Each entry has four values: 0 for a deleted row or 1
+	// otherwise, a sequence number to sort by, and the caller's identifiers for the row's old and new versions.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
-	// old is the last old row version seen. It is held until the next tuple shows whether the row has a new
-	// version, and is zero if none is pending.
+	// The input is sorted by key, so a row's new version directly follows its old version. This variable holds
+	// an old version until the next entry shows whether the row was updated or deleted. It is zero if no old
+	// version is pending.
 	var old tuple
 	deleted := func() error {
 		if old[ref] == 0 {
@@ -65,8 +67,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// Sort the update by its old version's sequence number. That number lacks the newVersion bit, so all
-				// updates precede the inserted rows.
+				// Sort an updated row by when its old version was added. Old versions have lower sequence
+				// numbers than all new versions, so the updated rows precede the inserted rows.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

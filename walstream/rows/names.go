@@ -18,10 +18,12 @@ import (
 // b-tree root, and looks that root up in the schema.
 type Names struct {
 	pageSize int
-	// For each page, the page that points to it. Entries may be stale, so each is verified before use.
+	// owners holds, for each page number, the page that points to it. Entries may be stale, so each is verified
+	// before use.
 	owners  []uint32
-	objects map[object]bool   // the rows of sqlite_schema
-	roots   map[uint32]string // table name by root page of the table's b-tree or of one of its indexes
+	objects map[object]bool // the rows of sqlite_schema
+	// roots maps the root page of each table or index b-tree to the name of the table.
+	roots map[uint32]string
 }
 
 // maxNamed is the smallest page count that is too large for Names. An overflow page starts with the number of
@@ -37,8 +39,8 @@ var (
 	ErrLarge = fmt.Errorf("changed tables can be identified only in databases of up to %d pages", maxNamed)
 )
 
-// NewNames returns a Names that starts from the database state p. It reads the schema and the interior
-// pages only.
+// NewNames returns a Names that starts from the database state p. It reads the schema, the interior b-tree
+// pages and one leaf of each b-tree.
 func NewNames(p Pages, pageSize int) (*Names, error) {
 	n := &Names{pageSize: pageSize}
 	s, err := n.open(p)
@@ -60,9 +62,9 @@ func (n *Names) open(p Pages) (*dbState, error) {
 	return s, err
 }
 
-// Read scans all pages to learn which page points to each, so that [Names.Next] no longer fails with
-// [ErrUnread]. The pages need not be a consistent snapshot, provided that the following call to Next lists
-// every page written since the scan started.
+// Read scans the database to find the parent of every page, including overflow pages. Call it when [Names.Next]
+// fails with [ErrUnread]. The database may change during the scan. In that case, the caller must include all
+// pages written since the scan started in its next call to Names.Next.
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -101,10 +103,10 @@ func (n *Names) readSchema(s *dbState) error {
 	return nil
 }
 
-// Next returns the sorted names of the tables that a series of commits touched. after is the database state
-// that the commits produced, and changed lists the pages that they wrote. Next omits SQLite's internal
-// tables (sqlite_*). If a shadow table was touched, its virtual table is included too. If the error is
-// [ErrUnread], the result may be incomplete.
+// Next returns the sorted names of the tables that a series of commits touched. The after argument is the
+// database state that the commits produced, and the changed argument lists the pages that they wrote. Next
+// omits SQLite's internal tables (sqlite_*). If a shadow table was touched, its virtual table is included too.
+// If the error is [ErrUnread], the result may be incomplete.
 func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	s, err := n.open(after)
 	if err != nil || s.count == 0 {
@@ -153,8 +155,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	return slices.Sorted(maps.Keys(touched)), err
 }
 
-// resolveTables adds the table of each changed page to touched, and returns the pages whose table it could
-// not determine. schema reports whether any page belongs to sqlite_schema.
+// resolveTables adds the table name of each changed page to the touched set, and returns the pages whose table
+// it could not determine. The schema result reports whether any of the pages belongs to sqlite_schema.
 func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]bool) (unknown []uint32, schema bool, err error) {
 	known := map[uint32]uint32{}
 	for _, no := range changed {
@@ -173,8 +175,8 @@ func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]b
 	return unknown, schema, nil
 }
 
-// addSchemaChanges compares two sets of sqlite_schema rows. For each row that is in a but not in b, it adds
-// the row's table to touched.
+// addSchemaChanges compares two sets of sqlite_schema rows. For each row that is only in the first set, it adds
+// the name of the row's table to the touched set.
 func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	for o := range a {
 		if !b[o] {
@@ -183,8 +185,8 @@ func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	}
 }
 
-// addVirtualTable adds o to touched if o is a virtual table and touched contains a table that may store its
-// content. Any table whose name starts with o's name and "_" counts.
+// addVirtualTable adds o to the set of touched tables if o is a virtual table and the set contains one of its
+// shadow tables. Any table whose name starts with o's name and "_" counts as a shadow table.
 func (o object) addVirtualTable(touched map[string]bool) {
 	if !o.virtual() || touched[o.table] {
 		return
@@ -197,7 +199,7 @@ func (o object) addVirtualTable(touched map[string]bool) {
 	}
 }
 
-// recordChildren reads page no, and records it in n.owners as the parent of every page that it points to.
+// recordChildren reads the given page and records it as the parent of every page that it points to.
 func (n *Names) recordChildren(s *dbState, no uint32) error {
 	set := func(no, owner uint32) {
 		if no != 0 && no <= s.count {
@@ -213,13 +215,15 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	_ = s.eachChild(&page, set) // Errors can be ignored, because Names.root verifies each link before using it.
+	// An error may leave the recorded parent of a page missing or wrong. Ignore it, because Names.root verifies
+	// a page's parent before relying on it.
+	_ = s.eachChild(&page, set)
 	return nil
 }
 
-// root follows n.owners from page no up to the root of its b-tree and returns that root, or 0 if a link is
-// missing or stale. known caches the results for the state s, because large blobs have long overflow
-// chains.
+// root returns the root page of the b-tree that contains the given page, by following the recorded parent of
+// each page. It returns 0 if a parent is unknown or no longer points to its child. The known map caches the
+// results for one state of the database, because large blobs have long overflow chains.
 func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, error) {
 	var path []uint32
 	root := uint32(0)
@@ -232,7 +236,9 @@ func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, er
 			root = r
 			break
 		}
-		known[no] = 0 // Record "no root" for now, so that a cycle ends when it returns to this page.
+		// Provisionally cache this page's b-tree root as unknown (0). If the parent links form a cycle, the
+		// loop then stops when it returns to this page.
+		known[no] = 0
 		path = append(path, no)
 		owner := n.owners[no]
 		if owner == 0 || owner > s.count {
@@ -253,7 +259,8 @@ func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, er
 	return root, nil
 }
 
-// refers reports whether page number from points to page number to, as a b-tree child or an overflow page.
+// refers reports whether the first of the given pages points to the second, as a b-tree child or an overflow
+// page.
 func (s *dbState) refers(from, to uint32) (refers bool, err error) {
 	b, err := s.page(from)
 	if err != nil {
