@@ -18,15 +18,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unsealedSQL opens a transaction whose frames SQLite up to 3.49 writes without checksums. It does not
-// commit.
+// unsealedSQL starts a transaction and leaves it open. When the transaction commits, SQLite up to 3.49 leaves
+// some of its WAL frames without checksums.
 const unsealedSQL = `pragma cache_size=10; begin immediate; savepoint s;
 with recursive n(i) as (select 1 union all select i+1 from n where i<100) insert into t(v) select randomblob(900) from n;
 update t set v=randomblob(900) where k>60; rollback to s; release s; insert into log values(1);
 `
 
-// openShell starts a sqlite3 shell that has the database open until it is killed. run returns once
-// the statements are done.
+// openShell starts a sqlite3 shell that keeps the database open until the shell is killed. The returned run
+// function sends SQL to the shell and waits for it to finish.
 func openShell(t *testing.T, path string) (run func(sql string), kill func()) {
 	t.Helper()
 	cmd := exec.Command("sqlite3", path)
@@ -63,11 +63,12 @@ func openShell(t *testing.T, path string) (run func(sql string), kill func()) {
 	}, kill
 }
 
-// recoveredRows returns the IDs in the log table that survive WAL recovery without the wal-index.
+// recoveredRows copies the database and its WAL, but not the wal-index, so that SQLite must run WAL recovery.
+// It returns the IDs in the copy's table named log, separated by commas.
 func recoveredRows(t *testing.T, path string) string {
 	t.Helper()
 	copied := filepath.Join(t.TempDir(), "copy.db")
-	// copy in a subprocess; closing the files here would drop SQLite's locks
+	// Copy in a subprocess, because closing the files in this process could drop its SQLite locks.
 	for _, suffix := range []string{"", "-wal"} {
 		if out, err := exec.Command("cp", path+suffix, copied+suffix).CombinedOutput(); err != nil {
 			t.Fatalf("cp: %v: %s", err, out)
@@ -94,7 +95,8 @@ func (w *fixture) hasLockWaiter() bool {
 	return false
 }
 
-// requireUnsealed skips the test if this version of SQLite wrote all frame checksums.
+// requireUnsealed skips the test unless the WAL has frames without checksums. Only some SQLite versions write
+// such frames.
 func (w *fixture) requireUnsealed() {
 	w.t.Helper()
 	h, err := w.db.Header(w.t.Context())
@@ -106,11 +108,12 @@ func (w *fixture) requireUnsealed() {
 	}
 }
 
-// Close adds the checksums that SQLite omitted from WAL frames, even if those frames were first read by
-// Snapshot rather than by a regular poll.
+// Close repairs WAL frames that SQLite (up to 3.49) committed without checksums. In this test, Snapshot reads
+// those frames before any regular poll of the WAL does.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
-	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour }) // no polling while Snapshot waits
+	// The long interval prevents polls of the WAL while Snapshot waits for the write lock.
+	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour })
 	run, kill := openShell(t, w.path)
 	run(unsealedSQL)
 	done := make(chan error, 1)
@@ -128,7 +131,8 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.requireUnsealed()
 	kill()
-	if err := w.c.Close(); err != nil { // everything is shipped, so only Close is left to add the checksums
+	// Snapshot has shipped the commit, but its WAL frames still lack checksums. Close must add them.
+	if err := w.c.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if got := recoveredRows(t, w.path); got != "1" {
@@ -136,13 +140,14 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 }
 
-// Capture adds missing checksums to frames that were written before it started. Flush does not succeed
-// until they are added, which requires the write lock.
+// Capture repairs WAL frames that SQLite committed without checksums, even if they were written before Capture
+// started. Flush does not succeed until the repair is done, which requires the write lock.
 func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	// until the missing checksums are added, WAL recovery would keep only row 0
+	// SQLite omits WAL checksums in the second transaction. Until they are added, WAL recovery would keep only
+	// row 0.
 	run("insert into log values(0);" + unsealedSQL + "commit;")
 	w.requireUnsealed()
 	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })

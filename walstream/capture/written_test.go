@@ -13,15 +13,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// If cp restores an older version of the file, Flush reports it and ships no later commit, even though page 1
-// is unchanged. Ignore lets capture continue unless a commit modifies a differing page. Changing the file
-// mode is not reported.
+// Flush detects that cp overwrote the database file with an older version, even though page 1 is unchanged. It
+// returns an error and ships no later commit. After Ignore is called with the overwritten pages, capture
+// continues, unless the later commit modified such a page. A chmod of the file causes no error.
 func TestOlderCopyPutBack(t *testing.T) {
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
-		pages  int // number of pages that differ
+		pages  int // number of pages that differ between the database and its older copy
 		commit string
-		built  bool // the commit modifies a page that differs
+		// built is true if the test's commit modifies a page that was overwritten by the older copy.
+		built bool
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
 		w := newFixture(t, newDatabase(t))
 		shell(t, w.path, "create table u1(v)", "create table u2(v)", "create table big(v)", "insert into big values(zeroblob(100000))", "insert into u1 values(1)", "insert into u2 values(1)", "pragma wal_checkpoint(truncate)")
@@ -71,8 +72,8 @@ func TestOlderCopyPutBack(t *testing.T) {
 	}
 }
 
-// An overwritten file is also detected while part of the WAL is not checkpointed, even if page 1 is in the
-// WAL.
+// Run detects that the database file was overwritten while the WAL has frames that are not checkpointed. This
+// also works if one of those frames holds page 1.
 func TestWrittenOverInUse(t *testing.T) {
 	other := newDatabase(t)
 	shell(t, other, "create table other(a)", "insert into t(v) values('other')", "pragma wal_checkpoint(truncate)")
@@ -99,9 +100,9 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// If cp restores an older database file while the WAL has frames that are not checkpointed, Flush keeps
-// returning a Rewritten and ships nothing. Its Built field shows whether the next commit modified a
-// restored page.
+// Flush keeps failing and ships nothing after cp overwrites the database file with an older version. In this
+// test, the WAL has frames that are not checkpointed. The error reports whether the next commit modified an
+// overwritten page.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))
@@ -138,8 +139,9 @@ func TestOlderPageIsBuiltOn(t *testing.T) {
 	}
 }
 
-// If an older database file is restored right after a checkpoint, its timestamps do not reveal the
-// overwrite. Flush must still reject a commit that modifies a restored page.
+// Flush fails if a commit modifies a page that was overwritten with an older version outside SQLite. Here the
+// overwrite directly follows a checkpoint. The checkpoint also wrote to the file, so the file's new timestamps
+// do not reveal the overwrite.
 func TestOlderPageAfterCheckpoint(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into log values(1)", "pragma wal_checkpoint(truncate)")
@@ -190,8 +192,8 @@ func TestLongWALIsCut(t *testing.T) {
 	w.finish(ids)
 }
 
-// Commits that SQLite up to 3.49 writes without checksums are captured, and survive after the last
-// connection closes.
+// SQLite up to 3.49 can commit WAL frames without checksums. Such commits are captured, and they are still in
+// the database after the last connection closes.
 func TestCommitsWithoutChecksums(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

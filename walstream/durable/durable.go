@@ -1,5 +1,5 @@
-// Package durable writes files atomically and durably. A crash at any moment leaves either the complete old
-// content or the complete new content, and a write that has returned successfully survives a power loss.
+// Package durable provides file operations that survive a power loss. [WriteFile] and the functions based on it
+// are also atomic: a crash at any moment leaves either the complete old content or the complete new content.
 //
 //	write DIR/.NAME.RANDOM.tmp ──▶ fsync it ──▶ rename to DIR/NAME ──▶ fsync DIR
 //

@@ -31,7 +31,7 @@ func ReadJSON(path string, version int, v any) error {
 	var head struct {
 		Version int `json:"version"`
 	}
-	// check the version first, since other fields may have changed type
+	// Check the version first, because other fields may have different types in another format version.
 	if err := json.Unmarshal(text, &head); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}

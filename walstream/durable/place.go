@@ -8,12 +8,11 @@ import (
 	"syscall"
 )
 
-// Place renames the finished file named by built to path without overwriting. If path exists, the error
-// wraps [fs.ErrExist]. Place does not sync the directory.
+// Place renames a finished file to path without overwriting. The built argument is the file's current name. If
+// path exists, the error wraps [fs.ErrExist]. Place does not sync the directory.
 //
-// On file systems without RENAME_NOREPLACE, such as NFS and many FUSE file systems, it creates a hard link
-// and then removes the old name. A crash in between leaves both names, and the old one can safely be
-// removed.
+// On file systems without RENAME_NOREPLACE, such as NFS and many FUSE file systems, Place creates a hard link
+// and then removes the old name. A crash in between leaves both names, and the old one can safely be removed.
 func Place(built, path string) error {
 	err := renameNoReplace(built, path)
 	if !NoFlags(err) {
@@ -49,8 +48,9 @@ func sameFile(one, other string) bool {
 	return err == nil && os.SameFile(a, b)
 }
 
-// TakeOver copies the owner, group and mode of an old file to its replacement f, so that users keep their
-// access. Only root can change the owner. If that is denied, TakeOver still sets the group if it can.
+// TakeOver copies the owner, group and permissions of an old file to its replacement f, so that users keep
+// their access. Only root can change the owner. If changing the owner is denied, TakeOver still tries to set
+// the group. Neither denial is an error.
 func TakeOver(f *os.File, old fs.FileInfo) error {
 	if uid, gid, ok := owner(old); ok {
 		err := f.Chown(uid, gid)

@@ -10,13 +10,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// renameNoReplace renames built to path, and fails if path exists.
+// renameNoReplace renames a file to path, and fails if path exists.
 func renameNoReplace(built, path string) error {
 	return unix.Renameat2(unix.AT_FDCWD, built, unix.AT_FDCWD, path, unix.RENAME_NOREPLACE)
 }
 
-// BeginSync starts writeback of a range of f, so that the final fsync has less to do. It ignores errors,
-// which that fsync reports.
+// BeginSync starts writeback of a range of f, so that the caller's later fsync has less to do. It ignores
+// errors, because the fsync reports failed writes.
 func BeginSync(f *os.File, offset, length int64) {
 	_ = unix.SyncFileRange(int(f.Fd()), offset, length, unix.SYNC_FILE_RANGE_WRITE)
 }
@@ -52,9 +52,9 @@ func Inode(info fs.FileInfo) uint64 {
 	return 0
 }
 
-// Flock takes an exclusive flock(2) lock on f, which lasts until f is closed or the process exits. If the
-// file is already locked, Flock blocks if wait is set and otherwise returns false. On platforms other than
-// Linux, the error wraps [errors.ErrUnsupported].
+// Flock takes an exclusive flock(2) lock on f, which lasts until f is closed or the process exits. If the file
+// is already locked, Flock blocks when the wait argument is true, and otherwise returns false. On platforms
+// other than Linux, it returns an error that wraps [errors.ErrUnsupported].
 func Flock(f *os.File, wait bool) (bool, error) {
 	how := unix.LOCK_EX
 	if !wait {

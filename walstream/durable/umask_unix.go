@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// umaskMu serializes the temporary changes of the umask.
+// umaskMu serializes reads of the process's umask that work by setting it temporarily.
 var umaskMu sync.Mutex
 
 // umask returns the process's file mode creation mask.

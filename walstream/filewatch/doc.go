@@ -1,3 +1,3 @@
-// Package filewatch notifies captures when a database or its WAL is written to, renamed or unlinked. Many
-// databases share one inotify descriptor. Notifications are only hints, so callers must also poll.
+// Package filewatch wakes a goroutine when a database file or its WAL is written to, renamed or unlinked. Many
+// databases can share one inotify descriptor. Notifications are only hints, so callers must also poll.
 package filewatch

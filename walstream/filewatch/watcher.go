@@ -15,10 +15,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// These are the inotify masks of a watch. A watch with armedMask reports writes. If a second write is
-// reported before Arm is called again, the watch switches to mutedMask, which omits writes. The application
-// thus pays for two notifications rather than one per write. The first event does not mute the watch, because
-// changing the mask takes as long as reading a commit.
+// These are the inotify masks of a watch. armedMask reports writes, and mutedMask omits them. Each reported
+// write slows down the application that writes. If a second write is reported before Arm is called again, the
+// watch therefore switches to mutedMask.
+//
+// The first write does not mute the watch, so an isolated write needs no change of mask. Such a change is a
+// system call that takes about as long as reading a commit from the WAL.
 //
 // IN_ONESHOT would have a similar effect, but the kernel then tears down the watch inside the application's
 // write and wakes kernel threads to free it, every time.
@@ -29,14 +31,14 @@ const (
 	armedMask = mutedMask | unix.IN_MODIFY
 )
 
-// maxSleepers limits the number of threads that sleep in Nap at the same time.
+// maxSleepers limits the number of threads per Watcher that sleep in [Target.Nap] at the same time.
 const maxSleepers = 4
 
-// Watcher notifies many captures of changes to their files through one inotify descriptor. It is safe for
+// Watcher watches the files of many databases for changes through one inotify descriptor. It is safe for
 // concurrent use.
 type Watcher struct {
-	// f is the inotify descriptor, or nil while the user's limit of inotify instances is exhausted. f and fd
-	// are set once, under mu, and do not change afterwards.
+	// f is the inotify descriptor. It is nil until one can be opened, which the user's limit of inotify
+	// instances can delay. f and fd are set once, under mu, and do not change afterwards.
 	f        *os.File
 	fd       int           // f's descriptor number, stored because calling f.Fd would put f in blocking mode
 	sleepers chan struct{} // semaphore that limits how many threads sleep in Target.Nap
@@ -56,7 +58,7 @@ type Watcher struct {
 type watch struct {
 	target        *Target
 	path          string // a /proc/self/fd path, which refers to the open file even after a rename
-	armed         bool   // the next write wakes the target
+	armed         bool   // the next write to the file sends a notification on Target.C
 	reportsWrites bool   // the kernel's mask includes IN_MODIFY
 	wd            int32  // watch descriptor; valid while the watch is in the Watcher's map
 }
@@ -70,8 +72,8 @@ type Target struct {
 }
 
 // NewWatcher opens an inotify descriptor. Start the Watcher with [Watcher.Run] and release it with
-// [Watcher.Close]. If the user's inotify instances are exhausted, NewWatcher still succeeds, but delivers
-// no notifications until Run obtains a descriptor. Captures rely on polling meanwhile.
+// [Watcher.Close]. If the user's inotify instances are exhausted, NewWatcher still succeeds, but the Watcher
+// delivers no notifications until Run obtains a descriptor. Callers must poll their files meanwhile.
 func NewWatcher() (*Watcher, error) {
 	w := &Watcher{fd: -1, sleepers: make(chan struct{}, maxSleepers), done: make(chan struct{})}
 	w.mu.watches = map[int32]*watch{}
@@ -94,7 +96,7 @@ func (w *Watcher) open() error {
 	return nil
 }
 
-// Deaf reports whether the Watcher currently has no inotify descriptor.
+// Deaf reports whether the Watcher has not yet been able to open an inotify descriptor.
 func (w *Watcher) Deaf() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,7 +196,8 @@ func (w *Watcher) handleEventLocked(wd int32, mask uint32) {
 		file.reportsWrites = false
 	case !file.armed && !moved:
 		if file.reportsWrites && file.set(mutedMask) != nil {
-			delete(w.mu.watches, wd) // changing the watch failed, normally because the file was closed, so forget the watch
+			// Changing the watch's mask failed, normally because the file was closed. Forget the watch.
+			delete(w.mu.watches, wd)
 			file.reportsWrites = false
 		}
 		return
@@ -228,9 +231,9 @@ func (w *Watcher) Watch(wal, db *os.File) *Target {
 // Wake sends a value on C unless one is already pending.
 func (t *Target) Wake() { nudge.Send(t.C) }
 
-// Nap sleeps for a sub-millisecond duration with nanosleep. A runtime timer in an idle process takes a full
-// millisecond, which would dominate the lag of a commit. Nap returns false immediately if too many other
-// goroutines are in Nap.
+// Nap sleeps for d, which should be less than a millisecond, with nanosleep. A Go timer in an idle process
+// takes a full millisecond, which would dominate the replication lag. Nap returns false immediately if too many
+// other goroutines are in Nap.
 func (t *Target) Nap(d time.Duration) bool {
 	select {
 	case t.w.sleepers <- struct{}{}:

@@ -45,8 +45,9 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// Only the first write after Arm wakes the target. Further writes make the Watcher turn off the kernel's
-// write events for that file, but a rename still wakes the target.
+// A Target gets one notification per call to Arm, no matter how often a file is written. On the second write,
+// the Watcher turns off the kernel's write events for that file. A rename of the file still causes a
+// notification.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {
@@ -70,7 +71,7 @@ func TestWatcherToldOnce(t *testing.T) {
 		}
 	}
 	a, b := w.Watch(files[0], files[1]), w.Watch(files[2], files[3])
-	// drainEvents returns once all earlier events have been handled.
+	// drainEvents returns once the Watcher has handled all earlier inotify events.
 	drainEvents := func() {
 		t.Helper()
 		if err := b.Arm(); err != nil {

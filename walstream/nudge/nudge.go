@@ -1,8 +1,8 @@
 // Package nudge signals a goroutine that there is work to do, without blocking the sender.
 package nudge
 
-// Send puts a token in c, a channel with capacity 1, unless one is already pending. Signals are coalesced,
-// so the receiver must handle all outstanding work after each token.
+// Send sends a signal on c, a channel with capacity 1, unless a signal is already pending. Signals are thus
+// coalesced, so the receiver must handle all outstanding work after each one.
 func Send(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -36,7 +36,8 @@ const (
 	blockEntries = blockSize / entrySize
 )
 
-// Errors returned by [Open]. Both mean that the table must be rebuilt by scanning the database.
+// Errors that [Open] can wrap. Both mean that the table of page checksums must be rebuilt by scanning the
+// database.
 var (
 	ErrCorrupt = errors.New("page checksum table is damaged")
 	ErrVersion = errors.New("page checksum table has an unknown version")
@@ -66,7 +67,7 @@ func (s *slot) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 }
 
-// parseSlot decodes a slot. Its error wraps ErrCorrupt or ErrVersion.
+// parseSlot decodes one of the two headers of a page checksum file. Its error wraps ErrCorrupt or ErrVersion.
 func parseSlot(b []byte) (slot, error) {
 	if len(b) < slotUsed || string(b[:8]) != magic {
 		return slot{}, fmt.Errorf("%w: invalid magic number", ErrCorrupt)
@@ -85,16 +86,16 @@ func parseSlot(b []byte) (slot, error) {
 	}, nil
 }
 
-// file is the on-disk form of a table. The caller serializes access to it. It is open only during a read or
-// flush, to save descriptors when there are many mostly idle databases.
+// file is the file that stores a database's page checksums. The caller serializes access to it. It is open only
+// during a read or flush, to save descriptors when there are many mostly idle databases.
 type file struct {
 	path   string
 	f      *os.File // nil while the file is not open
-	last   slot     // the header that was written last
+	last   slot     // the newest valid header in the file; zero if there is none
 	closed bool     // set by Table.Close; makes the open method fail
 }
 
-// openFile opens or creates a table's file. It returns the newest valid header and the page checksums.
+// openFile opens or creates a page checksum file. It returns the newest valid header and the page checksums.
 func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -112,8 +113,8 @@ func openFile(path string) (_ *file, _ slot, _ []walstream.Checksum, err error) 
 	if err != nil {
 		return nil, slot{}, nil, err
 	}
-	// Check the page count against the file's size before allocating. An empty table is exempt, because its
-	// file may end right after a header.
+	// Check the page count against the file's size before allocating. Skip the check if there are no pages,
+	// because the file may then end right after a header.
 	if newest.pageCount > 0 && st.Size() < entriesAt+int64(newest.pageCount)*entrySize {
 		return nil, slot{}, nil, fmt.Errorf("%w: %d bytes are too few for %d pages", ErrCorrupt, st.Size(), newest.pageCount)
 	}

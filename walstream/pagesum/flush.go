@@ -9,19 +9,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Flush makes the table's current content durable and labels it with pos. The caller must ensure that the
-// table is at pos and that pos is durable in the log. Reads and updates of the table do not block on the I/O.
-// After an error, such as a full disk, the file is still valid for the previous flush's position, the table
-// in memory is intact, and Flush can be retried. Flush does nothing if the table has no file.
+// Flush makes the table's current checksums durable and stores pos with them. The caller must ensure that the
+// checksums describe the database at pos, and that pos is durable in the transaction log. Reads and updates of
+// the table do not block on the I/O. Flush does nothing if the table has no file.
+//
+// After an error, such as a full disk, the table in memory is intact and Flush can be retried. The file then
+// names either the previous position or pos, and replaying the log from there restores the table.
 func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
 
-// FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe
-// while other goroutines commit. It does nothing if the table has no file or the file is up to date.
+// FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe while
+// other goroutines commit. It does nothing if the table has no file or the file is up to date.
 //
-// The optional callback synced is called before anything is written, and must block until the given position
-// is durable in the log. If the callback returns an error, nothing is written.
+// If the synced callback is not nil, it is called before anything is written. It must block until the given
+// position is durable in the transaction log. If it returns an error, nothing is written.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }
@@ -56,8 +58,8 @@ func (t *Table) flush(at func() walstream.Position, synced func(walstream.Positi
 	return nil
 }
 
-// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. While
-// holding t.mu, it calls the function at to get the position that the flush will store.
+// collectDirty copies the blocks of checksums that changed since the last flush, and marks them clean. Its
+// argument is a callback that returns the position to store with them. The callback runs with t.mu held.
 func (t *Table) collectDirty(at func() walstream.Position) flushBatch {
 	t.mu.Lock()
 	defer t.mu.Unlock()

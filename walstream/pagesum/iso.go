@@ -37,11 +37,12 @@ const (
 	foldBytes = 8 * foldWords
 )
 
-// fold advances the CRC computation by one block. It XORs each of the 64 words of s into the words 60, 61,
-// 63 and 64 positions later (see [ISO]). Nearly all of those are in the next block, b. The modified copy of
-// b replaces s.
+// fold advances the CRC computation by one block of 64 words. s is the current block, and b is the next one.
+// Counting words across both blocks, fold XORs each word i of s into words i+60, i+61, i+63 and i+64 (see
+// [ISO]). It stores the resulting next block in s and leaves b unchanged.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// For the first four words, some of the target words are still within s.
+	// Each word i is XORed into words i+60, i+61, i+63 and i+64. First handle the destinations below 64, which
+	// are in the current block s rather than in the next block.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]
@@ -62,9 +63,12 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	s[63] = binary.LittleEndian.Uint64(b[504:]) ^ a3
 }
 
-// remainder reduces the final 64 words to the CRC. It applies the identity given at [ISO] with d = 8, then
-// 2, then 1. A word's lowest bit is its highest power of x, so multiplication shifts right, and the bits
-// shifted out belong to the preceding word.
+// remainder reduces the last block of 64 words to the 64-bit CRC. Modulo the CRC polynomial, x^(64·d) equals
+// x^(4d)+x^(3d)+x^d+1. Applying this identity with d = 8, then 2, then 1 shrinks the block to 8 words, then 2,
+// then 1.
+//
+// A word's lowest bit is its highest power of x. Multiplication therefore shifts right, and the bits shifted
+// out belong to the preceding word.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]
@@ -79,7 +83,7 @@ func remainder(s *[foldWords]uint64) uint64 {
 	return shift(shift(s[foldWords-2]) ^ s[foldWords-1])
 }
 
-// shift multiplies v by x⁶⁴ modulo P.
+// shift multiplies v by x⁶⁴ modulo the CRC-64/ISO polynomial.
 func shift(v uint64) uint64 {
 	over := v<<63 ^ v<<61 ^ v<<60
 	return v ^ v>>1 ^ v>>3 ^ v>>4 ^ over ^ over>>1 ^ over>>3 ^ over>>4

@@ -27,7 +27,9 @@ func Page(no uint32, data []byte) walstream.Checksum {
 	crc := ISO(0, head[:])
 	if no == 1 && sqlitefile.Mark(data) > sqlitefile.MarkWAL && sqlitefile.Checked(data) {
 		data = slices.Clone(data)
-		sqlitefile.Normalise(data) // Reset byte 18, and update the checksum stored within the page to match.
+		// Page 1 ends in a checksum from SQLite's cksumvfs extension, which covers the read-only flag in byte
+		// 18. Clear the flag and update that checksum, so that a replica's page hashes like the primary's.
+		sqlitefile.Normalise(data)
 	}
 	if no == 1 && len(data) > markOffset {
 		crc = ISO(crc, data[:markOffset])

@@ -18,8 +18,8 @@ func randomPage(rnd *rand.Rand, size int) []byte {
 	return b
 }
 
-// For every page size, Page returns the same checksum as the LTX library. The exceptions are page 1, which
-// it normalizes first, and the lock-byte page, for which it returns 0.
+// For every page size, Page returns the same checksum as the LTX library, with two exceptions. Page 1 is hashed
+// as if its read-only flag were cleared. The checksum of SQLite's lock-byte page is 0.
 func TestPage(t *testing.T) {
 	rnd := rand.New(rand.NewSource(1))
 	for size := sqlitefile.MinPageSize; size <= sqlitefile.MaxPageSize; size *= 2 {

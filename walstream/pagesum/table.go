@@ -21,15 +21,20 @@ var ErrPageSize = errors.New("table has a different page size")
 type Table struct {
 	pageSize uint32
 	flushing sync.Mutex // serializes flushes; acquired before mu
-	file     *file      // nil for an in-memory table; guarded by flushing
+	// file stores the checksums on disk, or is nil for an in-memory table. Flushes hold the flushing mutex
+	// while they use it.
+	file *file
 
 	mu struct {
 		sync.RWMutex
 		sums     []walstream.Checksum // sums[i] is for page i+1; 0 if unknown or the lock-byte page
 		checksum walstream.Checksum   // XOR of sums, with walstream.ChecksumFlag set
-		position walstream.Position   // position of the last flush, initially that of the file
-		current  walstream.Position   // position of the last commit, initially that of the file
-		dirty    map[uint32]struct{}  // numbers of the file's 4 KiB blocks of checksums that need flushing
+		// position is the database position stored in the checksum file, as read by Open or written by the last
+		// flush.
+		position walstream.Position
+		// current is the position passed to the last Update.Commit. Open initializes it from the checksum file.
+		current walstream.Position
+		dirty   map[uint32]struct{} // numbers of the file's 4 KiB blocks of checksums that need flushing
 	}
 }
 
@@ -78,8 +83,8 @@ func (t *Table) Close() error {
 // PageSize returns the page size in bytes.
 func (t *Table) PageSize() uint32 { return t.pageSize }
 
-// Position returns the position stored by the last flush. After a crash, the log must be replayed from
-// there. It is zero if the table was never flushed.
+// Position returns the database position stored by the last flush. After a crash, the transaction log must be
+// replayed from there to bring the checksums up to date. It is zero if the table was never flushed.
 func (t *Table) Position() walstream.Position {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -119,8 +124,8 @@ func (t *Table) Get(no uint32) walstream.Checksum {
 	return t.mu.sums[no-1]
 }
 
-// Entries copies the checksums of the pages starting at first into sums. It returns the number copied,
-// which is less than len(sums) at the end of the database.
+// Entries copies the checksums of consecutive pages into sums, starting at page number first. It returns the
+// number copied, which is less than len(sums) at the end of the database.
 func (t *Table) Entries(first uint32, sums []walstream.Checksum) int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -186,7 +191,8 @@ func (t *Table) resizeLocked(pageCount uint32) {
 	} else {
 		old := len(t.mu.sums)
 		t.mu.sums = append(t.mu.sums, make([]walstream.Checksum, n-old)...)
-		// Mark the new blocks dirty: the file may still hold stale entries there from when the database was larger.
+		// Mark the added blocks of checksums as dirty. The file may still hold stale checksums there from when
+		// the database was larger.
 		for b := uint32(old) / blockEntries; t.file != nil && b <= uint32(n-1)/blockEntries; b++ {
 			t.mu.dirty[b] = struct{}{}
 		}

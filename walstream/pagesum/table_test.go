@@ -30,7 +30,7 @@ func at(n int) walstream.Position {
 	return walstream.Position{Epoch: 1, TXID: walstream.TXID(n), Checksum: 1}
 }
 
-// model is the expected content of a table.
+// model is the expected content of a table of page checksums.
 type model struct {
 	count uint32
 	sums  map[uint32]walstream.Checksum
@@ -133,8 +133,9 @@ func TestTableCrashes(t *testing.T) {
 	}
 }
 
-// torn returns the file content that an interrupted flush could leave. It has a random subset of the
-// changed blocks, and can have the new header only if it has all of them.
+// torn simulates a crash during a flush of the page checksum file, given the file's content before and after
+// the flush. The result has a random subset of the new checksum blocks. As in a real flush, the header can be
+// new only if all blocks were written.
 func torn(rnd *rand.Rand, before, after []byte) []byte {
 	const block = 4096
 	b := append([]byte(nil), before...)
@@ -151,7 +152,9 @@ func torn(rnd *rand.Rand, before, after []byte) []byte {
 		copy(b[off:end], after[off:end])
 	}
 	if all && rnd.Intn(2) == 0 {
-		slots := after[:min(2*block, len(after))] // the file of an empty table can end within its two headers
+		// The checksum file starts with two header blocks. If it holds no checksums, it can be shorter than
+		// those two blocks.
+		slots := after[:min(2*block, len(after))]
 		b = append(b, make([]byte, max(len(slots)-len(b), 0))...)
 		copy(b, slots)
 	}
@@ -195,8 +198,8 @@ func TestUpdateDropped(t *testing.T) {
 	}
 }
 
-// Open rejects each kind of damage with the right error, but succeeds if only one of the file's two headers
-// is damaged.
+// Open returns ErrCorrupt or ErrVersion for an unusable checksum file, and ErrPageSize for a different page
+// size. It succeeds if only one of the file's two headers is damaged.
 func TestOpenDamaged(t *testing.T) {
 	good := filepath.Join(t.TempDir(), "sums")
 	table := open(t, good)
@@ -291,7 +294,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// FlushCurrent does not flush a position that the log failed to sync.
+// FlushCurrent first asks its callback to sync the transaction log. If the callback fails, FlushCurrent returns
+// the error and does not advance the stored position.
 func TestFlushWaitsForLog(t *testing.T) {
 	table := open(t, filepath.Join(t.TempDir(), "sums"))
 	table.Begin(0, nil).Commit(at(3))
@@ -303,8 +307,8 @@ func TestFlushWaitsForLog(t *testing.T) {
 	}
 }
 
-// Entries returns the checksums of individual pages and stops at the end of the table. The test also shows
-// why callers need them: changes to two pages can cancel out in the database checksum.
+// Entries returns the checksums of individual pages and stops at the end of the table. The test also shows why
+// callers need per-page checksums: changes to two pages can cancel out in the database checksum.
 func TestEntries(t *testing.T) {
 	a, b := pagesum.New(4096), pagesum.New(4096)
 	for no := uint32(1); no <= 1000; no++ {

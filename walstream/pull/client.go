@@ -20,18 +20,19 @@ type Dialer func(ctx context.Context) (net.Conn, error)
 type ClientConfig struct {
 	// Dial connects to the node to pull from. Required.
 	Dial Dialer
-	// Stall is the timeout for sending or receiving one frame. It must be longer than the server's
-	// PingInterval. The default is 30s.
+	// Stall is the timeout for sending or receiving one frame. The default is 30s. It should be several times
+	// the server's PingInterval, because an idle server sends nothing but pings.
 	Stall time.Duration
 	// Logger receives reports of retries. By default nothing is logged.
 	Logger *slog.Logger
 }
 
-// Client pulls from one node. It is safe for concurrent use, and concurrent calls use separate connections.
+// Client fetches log records and pages from one node. It is safe for concurrent use, and concurrent calls use
+// separate connections.
 //
-// After a successful [Client.Since] without Follow, the connection is kept briefly for reuse. This matters
-// after an election, when a follower sends one request for each of possibly thousands of databases, and a
-// new connection would cost more than each response.
+// After a successful [Client.Since] call with [Since.Follow] unset, the connection is kept briefly for reuse.
+// This matters after an election, when a follower sends one request for each of possibly thousands of
+// databases. A new connection would then cost more than each response.
 type Client struct {
 	cfg ClientConfig
 
@@ -81,8 +82,8 @@ func (c *Client) Heads(ctx context.Context) ([]Head, error) {
 // maxHeads limits the number of databases that Heads accepts from a peer.
 const maxHeads = 1 << 16
 
-// request opens a connection, sends one request, calls handle to process the response and closes the
-// connection. If ctx is done first, it closes the connection and returns ctx's cause.
+// request opens a connection, sends one request, calls the handle callback to process the response, and closes
+// the connection. Canceling ctx interrupts the exchange by closing the connection.
 func (c *Client) request(ctx context.Context, t frameType, payload []byte, handle func(l *link) error) error {
 	l, err := c.connect(ctx, t, payload)
 	if err != nil {
@@ -92,8 +93,8 @@ func (c *Client) request(ctx context.Context, t frameType, payload []byte, handl
 	return closeOnCancel(ctx, l, handle)
 }
 
-// requestPooled is like request, but reuses an idle connection if there is one, and keeps the connection
-// for reuse on success.
+// requestPooled is like [Client.request], but reuses an idle connection if there is one. On success, it keeps
+// the connection for reuse.
 func (c *Client) requestPooled(ctx context.Context, t frameType, payload []byte, handle func(*link) error) (err error) {
 	l := c.takeIdle()
 	if l != nil && closeOnCancel(ctx, l, func(l *link) error { return sendRequest(l, t, payload) }) != nil {
@@ -148,13 +149,14 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 	return l, nil
 }
 
-// closeOnCancel runs the function do on l. If ctx is done in the meantime, it closes the connection, and a
-// resulting error is replaced by ctx's cause.
+// closeOnCancel calls the given function with l, and closes l's connection if ctx is done in the meantime. If
+// the function then fails, closeOnCancel returns ctx's cause instead of the error, unless the error is
+// errStopped.
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
-	// Do not replace errStopped, which means that the caller's range loop over Since has exited. Since would
-	// yield any other error to the finished loop, which panics.
+	// Preserve errStopped, which means that the caller has left its range loop over Client.Since. That iterator
+	// would pass any other error to the finished loop, which would cause a panic.
 	if ctx.Err() != nil && err != nil && err != errStopped {
 		return context.Cause(ctx)
 	}
@@ -164,7 +166,7 @@ func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 // sendRequest sends a hello frame, which names the protocol version, and then a request. It reads the
 // server's hello and verifies that the versions match.
 func sendRequest(l *link, t frameType, payload []byte) error {
-	// Send the request together with the hello, to save a round trip.
+	// Send the request without waiting for the response to the hello frame, to save a round trip.
 	if err := l.send(frameHello, encodeHello(protocolVersion, protocolVersion)); err != nil {
 		return err
 	}

@@ -17,8 +17,8 @@ const (
 	frameHeaderSize = 9 // payload length (4 bytes), CRC (4) and type (1)
 	linkBuffer      = 64 << 10
 	maxControl      = 4 << 10 // payload limit, in bytes, for small frames such as requests and hellos
-	// Target size in bytes of a frame of pages. It is small because a broken connection loses the whole frame
-	// in transit.
+	// frameTarget is the size in bytes at which a batch of pages is sent as one frame. It is small because a
+	// broken connection loses the whole frame in transit.
 	frameTarget = 64 << 10
 )
 
@@ -84,8 +84,9 @@ func (l *link) sendNow(t frameType, payload []byte) error {
 	return l.flush()
 }
 
-// receive returns the next frame, whose payload may have at most limit bytes and is valid until the next
-// call. If the connection ends, the error wraps io.EOF between frames and io.ErrUnexpectedEOF within one.
+// receive returns the next frame. Its payload is valid until the next call, and a payload of more than limit
+// bytes is an error. If the connection ends, the error wraps io.EOF between frames and io.ErrUnexpectedEOF
+// within a frame.
 func (l *link) receive(limit int) (frameType, []byte, error) {
 	if err := l.conn.SetReadDeadline(time.Now().Add(l.stall)); err != nil {
 		return 0, nil, fmt.Errorf("receive frame: %w", err)

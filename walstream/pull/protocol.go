@@ -165,8 +165,10 @@ func decodeHello(b []byte) (from, to uint16, err error) {
 type sinceRequest struct {
 	database string
 	after    walstream.Position
-	until    walstream.Position // position to stop at; zero means the end of the log
-	follow   bool               // keep streaming records as they are appended
+	// until is the position to stop at. If it is zero, the server stops at the end of the log, or keeps
+	// streaming if the follow field is set.
+	until  walstream.Position
+	follow bool // keep streaming records as they are appended
 }
 
 func (q *sinceRequest) encode() []byte {
@@ -195,8 +197,8 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 // repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	// expired is the number of the server's snapshots that have timed out during this repair. The higher it
-	// is, the longer the server holds the next snapshot.
+	// expired is the number of the server's snapshots that have timed out during this repair. Each timeout
+	// doubles how long the server holds the next snapshot, up to a limit.
 	expired uint8
 }
 

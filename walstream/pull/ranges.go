@@ -20,12 +20,13 @@ const (
 	hashSize     = 16
 )
 
-// Sums is a checksum table, such as a *pagesum.Table. It must not change during a comparison.
+// Sums provides the page checksums of a database. *pagesum.Table implements it. The checksums must not change
+// during a repair.
 type Sums interface {
 	// PageCount returns the size of the database in pages.
 	PageCount() uint32
-	// Entries copies the checksums of the pages starting at first into sums, and returns the number copied. The
-	// checksum is 0 for the lock-byte page, and may be 0 for an unknown page.
+	// Entries copies the checksums of consecutive pages into sums, starting at page number first, and returns
+	// the number copied. The checksum is 0 for SQLite's lock-byte page, and may be 0 for an unknown page.
 	Entries(first uint32, sums []walstream.Checksum) int
 }
 
@@ -35,7 +36,8 @@ type noSums struct{}
 func (noSums) PageCount() uint32                        { return 0 }
 func (noSums) Entries(uint32, []walstream.Checksum) int { return 0 }
 
-// rangeCount returns the number of ranges in a database with the given number of pages.
+// rangeCount returns how many ranges of rangePages pages are needed to cover a database with the given number
+// of pages.
 func rangeCount(pages uint32) uint32 {
 	return uint32((uint64(pages) + rangePages - 1) / rangePages)
 }
@@ -44,12 +46,14 @@ func rangeCount(pages uint32) uint32 {
 // from 0.
 func rangeFirst(n uint32) uint32 { return n*rangePages + 1 }
 
-// rangeLast returns the last page of range n in a database with the given number of pages.
+// rangeLast returns the number of the last page in the nth range of pages, counting from 0. The pages argument
+// is the size of the database.
 func rangeLast(n, pages uint32) uint32 {
 	return uint32(min((uint64(n)+1)*rangePages, uint64(pages)))
 }
 
-// rangeSums returns the checksums in range n of s. The last range may be short.
+// rangeSums returns the checksums that s holds for the nth range of pages, counting from 0. The last range may
+// be short.
 func rangeSums(s Sums, n uint32) []walstream.Checksum {
 	sums := make([]walstream.Checksum, rangePages)
 	return sums[:s.Entries(rangeFirst(n), sums)]
@@ -66,7 +70,8 @@ func rangeHash(sums []walstream.Checksum) [hashSize]byte {
 	return [hashSize]byte(full[:hashSize])
 }
 
-// isLockByte reports whether no is SQLite's lock-byte page, which has no checksum and is never sent.
+// isLockByte reports whether the given page is SQLite's lock-byte page, which has no checksum and is never
+// sent.
 func isLockByte(no, pageSize uint32) bool { return no == sqlitefile.LockBytePage(pageSize) }
 
 // bitmap records which page ranges differ between client and server. It has one bit for each range being

@@ -12,8 +12,8 @@ func NewReadAhead(s *Snapshot) *ReadAhead { return &ReadAhead{s: s} }
 
 const readAheadBytes = 256 << 10
 
-// Read reads page no into page. If reading ahead fails, it retries with only that page, so that an
-// unreadable page does not cause errors for its neighbors.
+// Read copies the page with the given number into the page buffer. If reading ahead fails, Read retries with
+// only the requested page, so that an unreadable page does not cause errors for its neighbors.
 func (r *ReadAhead) Read(no uint32, page []byte) error {
 	size := len(page)
 	if i := int64(no) - int64(r.first); i < 0 || i >= int64(len(r.buf)/size) {

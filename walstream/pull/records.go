@@ -13,12 +13,14 @@ const bufferBytes = 4 << 20
 // log. Its memory is reused for the next transaction.
 type RecordBuffer struct {
 	records [][]byte
-	All     bool // false if a record did not fit in the buffer or could not be read
-	spare   [][]byte
+	// All is false if a record of the transaction did not fit in the buffer or could not be read.
+	All   bool
+	spare [][]byte
 }
 
-// While resets the buffer and wraps records in an iterator that yields the same records and buffers a copy
-// of each. It sets All to false if a record does not fit or records yields an error.
+// While empties the buffer and returns an iterator that passes the given records through unchanged. The
+// iterator also stores a copy of each record in the buffer. It sets k.All to false if a record does not fit or
+// cannot be read.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrChecksum means that the received pages and the caller's pages together do not match the node's
-// database checksum. Either the caller's checksum table or the node's is wrong.
+// ErrChecksum means that the repaired replica would not have the serving node's database checksum. Either the
+// caller's page checksums or the serving node's are wrong.
 var ErrChecksum = errors.New("database checksum mismatch")
 
 // Repair describes a request to fetch the pages that a replica lacks, or all pages to seed a new replica.
@@ -25,8 +25,8 @@ type Repair struct {
 	// Have is the checksum table of the caller's replica. It must not change until Repair returns. Leave it nil
 	// to seed a new replica.
 	Have Sums
-	// PageSize is the page size of the caller's replica. If the node's page size differs, all pages are
-	// fetched. Leave it zero to seed a new replica.
+	// PageSize is the page size of the caller's replica. If the serving node's page size differs, none of the
+	// replica's pages are reused. Leave it zero to seed a new replica.
 	PageSize uint32
 	// Spool stores the received pages. Up-to-date pages that it already holds are not fetched again. Required.
 	Spool *Spool
@@ -36,25 +36,24 @@ type Repair struct {
 
 // Progress describes how far a repair has advanced.
 type Progress struct {
-	Done, Total uint32 // Done counts the pages that are up to date so far, of Total pages in the database.
+	// Done is the number of pages that are up to date so far. Total is the number of pages in the database.
+	Done, Total uint32
 	Received    uint64 // pages received by this call to Repair; a page received twice counts twice
 }
 
-// maxEmptyRetries limits the consecutive retries of a repair that receive no page. After that many, the
-// repair fails.
+// maxEmptyRetries is the number of consecutive retries without receiving a page after which a repair fails.
 const maxEmptyRetries = 3
 
-// Repair fetches the pages needed to make the caller's replica equal to the node's database. It compares
-// checksum tables and returns one transaction that holds the fetched pages and ends at the node's position.
-// The caller must fill in the transaction's Pre, which is zero. The pages are read from the spool, and can
-// be iterated repeatedly until the spool is closed. Combined with the caller's pages, they have been
-// verified against the node's checksum.
+// Repair fetches the pages needed to make the caller's replica equal to the serving node's database. It
+// compares page checksums and returns one transaction that holds the fetched pages and ends at the node's
+// position. The caller must fill in the transaction's starting position, Pre, which is zero. The pages are
+// stored on disk in q.Spool, and can be iterated repeatedly until the spool is closed. Combined with the
+// caller's pages, they have been verified against the node's checksum.
 //
 // If the connection breaks or the node's snapshot expires, Repair retries for as long as attempts make
-// progress. After an error the spool retains the received pages, so the caller can resume with any node.
-// Errors include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrProtocol], [ErrLocal], network errors,
-// ctx's cause and [ErrChecksum]. After ErrChecksum the caller should rescan its replica or use another
-// node.
+// progress. After an error the spool retains the received pages, so the caller can resume with any node. Errors
+// include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrProtocol], [ErrLocal], network errors, ctx's cause
+// and [ErrChecksum]. After ErrChecksum the caller should rescan its replica or use another node.
 func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for this database", q.Database)
@@ -85,7 +84,7 @@ func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	}
 }
 
-// retryable reports whether another attempt could succeed after err.
+// retryable reports whether Repair should retry with the same node after err.
 func retryable(err error) bool {
 	if _, remote := errors.AsType[*RemoteError](err); remote {
 		return errors.Is(err, ErrExpired)
@@ -137,7 +136,8 @@ func (a *repairReceiver) run(l *link) error {
 	return a.verify()
 }
 
-// begin validates the snapshot's header and prepares the spool for its pages.
+// begin validates the header of the server's snapshot and prepares the spool (the on-disk store of received
+// pages) for this attempt.
 func (a *repairReceiver) begin() error {
 	h := &a.header
 	if h.Database != a.q.Database || !sqlitefile.ValidPageSize(h.PageSize) || h.PageCount > pagesum.MaxPages ||
@@ -159,8 +159,8 @@ func (a *repairReceiver) begin() error {
 	return nil
 }
 
-// window compares n ranges of pages with the server, starting at range number first, and receives the pages
-// that differ.
+// window handles one round of a repair. It compares n ranges of pages with the server, starting at range number
+// first, and receives the pages that differ.
 func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))

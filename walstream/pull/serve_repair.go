@@ -48,7 +48,9 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 // repairReadBytes is the maximum size of one read of consecutive pages.
 const repairReadBytes = 256 << 10
 
-// maxDoublings limits how many times SnapshotAge is doubled for a client whose earlier snapshots expired.
+// maxDoublings limits how long a server holds a snapshot for a repair. The time starts at
+// [ServerConfig.SnapshotAge] and doubles whenever a snapshot expires during that repair, at most maxDoublings
+// times.
 const maxDoublings = 8
 
 // repairSender is the server side of a repair. It sends a client the pages of one snapshot that differ from
@@ -58,8 +60,10 @@ type repairSender struct {
 	snap   *Snapshot
 	expiry time.Time // when the snapshot expires
 
-	buf   []byte // read buffer for pages
-	batch []byte // payload of the next frame of pages; sent when it is full or a window of ranges ends
+	buf []byte // read buffer for pages
+	// batch collects pages for the next frame. It is sent when it is full, or when all differing pages found so
+	// far have been added.
+	batch []byte
 	pack  walstream.Packer
 }
 
@@ -82,8 +86,9 @@ func (d *repairSender) run(ctx context.Context, db string) error {
 	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
-// window repairs n ranges of pages, starting at range number first. It compares the ranges' hashes,
-// receives the client's checksums for those that differ, and sends the differing pages.
+// window handles one round of a repair, which covers n ranges of pages starting at range number first. It
+// compares the client's hash of each range with the snapshot's. For the ranges that differ, it receives the
+// client's page checksums and sends the differing pages.
 func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {
@@ -134,9 +139,9 @@ func (d *repairSender) compare(first uint32, n int) (bitmap, error) {
 	return differ, r.End()
 }
 
-// localSums returns the snapshot's page checksums for range n. A checksum of 0 is an error, except for the
-// lock-byte page. A client reports 0 for a page that it lacks, so a page without a checksum would seem to
-// match and would never be sent.
+// localSums returns the snapshot's checksums for the nth range of pages. It fails if a checksum is 0 (unknown),
+// except for SQLite's lock-byte page. The reason is that a client also reports 0 for a page that it lacks. The
+// two zeros would match, so the page would never be sent.
 func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 	sums := rangeSums(d.snap.Sums, n)
 	for i, sum := range sums {
@@ -171,7 +176,8 @@ func (d *repairSender) receiveSums(first uint32, n int, differ bitmap) ([][]wals
 	return theirs, nil
 }
 
-// sendRange sends the pages of range n that the client lacks. Consecutive pages are read in one call.
+// sendRange sends the pages in the nth range whose checksums differ from the client's checksums, given in
+// theirs. It reads consecutive pages together.
 func (d *repairSender) sendRange(ctx context.Context, n uint32, theirs []walstream.Checksum) error {
 	sums, err := d.localSums(n)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// since sends the records after the requested position. If q.follow is set, it keeps sending newly appended
-// records until it reaches q.until or the client disconnects.
+// since handles a request for the log records after a position. If q.follow is set, it keeps sending newly
+// appended records until it reaches q.until or the client disconnects.
 func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	if s.cfg.Log.Last(q.database).IsZero() {
 		return fmt.Errorf("%w: %s", ErrUnknownDatabase, q.database)
@@ -63,8 +63,8 @@ func (f *feed) run(ctx context.Context) error {
 	}
 }
 
-// sendRecords sends the records currently in the log. done reports whether the requested end position has
-// been reached.
+// sendRecords sends the log records that the client has not received yet, up to the end of the log or the
+// requested end position. The done result reports whether the requested end position has been reached.
 func (f *feed) sendRecords(ctx context.Context) (done bool, err error) {
 	if f.reached() {
 		return true, nil
@@ -101,7 +101,7 @@ func (f *feed) reached() bool {
 	return !f.q.until.IsZero() && f.after.Compare(f.q.until) >= 0
 }
 
-// wait blocks until the next append, and pings the client in the meantime.
+// wait blocks until the log changes or ctx is done, and pings the client in the meantime.
 func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	tick := time.NewTicker(f.cfg.PingInterval)
 	defer tick.Stop()
@@ -122,8 +122,9 @@ func (f *feed) wait(ctx context.Context, appended <-chan struct{}) error {
 	}
 }
 
-// ping sends a ping if the request has follow set and PingInterval has passed since the last one. It
-// returns an error instead if an earlier ping has been unanswered for twice the stall timeout.
+// ping sends a heartbeat to a client that streams the log continuously, at most once per PingInterval. For
+// other clients it does nothing. If a heartbeat is due and an earlier one has been unanswered for twice the
+// Stall timeout, ping returns an error instead.
 func (f *feed) ping(now time.Time) error {
 	if !f.q.follow || now.Sub(f.pinged) < f.cfg.PingInterval {
 		return nil
@@ -136,9 +137,8 @@ func (f *feed) ping(now time.Time) error {
 	return f.l.send(framePing, nil)
 }
 
-// readPongs reads the client's responses to pings until the connection fails or another frame arrives, and
-// returns the error. A response counts for all pings sent so far, so the timeout restarts with the next
-// ping.
+// readPongs reads the client's responses to pings. Each response acknowledges all pings sent so far. readPongs
+// returns an error when the connection fails or a frame of another type arrives.
 func (f *feed) readPongs() error {
 	if err := f.l.conn.SetReadDeadline(time.Time{}); err != nil {
 		return err

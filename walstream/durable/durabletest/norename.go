@@ -1,4 +1,4 @@
-// Package durabletest reruns tests under the limitations of other file systems.
+// Package durabletest reruns tests as if on a file system with fewer features, such as NFS.
 package durabletest
 
 import (

@@ -1,5 +1,5 @@
-// Package wire provides the encoding primitives shared by the live stream's messages and the pull
-// protocol's frames. All numbers are big-endian.
+// Package wire provides the encoding primitives shared by two network protocols: package stream pushes commits
+// to followers, and package pull fetches data on request. All numbers are big-endian.
 package wire
 
 import (
@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// MaxMessage is the maximum size of a live message or of a pull frame's payload: the largest record plus
-// its envelope.
+// MaxMessage is the maximum size in bytes of one network message, or frame payload, in packages stream and
+// pull. It leaves room for the largest transaction record plus protocol overhead.
 const MaxMessage = walstream.MaxRecordSize + 1024
 
-// The live stream and the pull protocol both report damaged input with walstream.ErrCorrupt, and
-// unsupported versions with walstream.ErrVersion.
+// Packages stream and pull both report damaged input with walstream.ErrCorrupt, and unsupported versions with
+// walstream.ErrVersion.
 
 // CRC returns the CRC-32C of b.
 func CRC(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
@@ -32,7 +32,7 @@ type Reader struct {
 	Err error
 }
 
-// Next consumes and returns the next n bytes, or nil if fewer remain.
+// Next consumes and returns the next n bytes. It returns nil if fewer remain or an earlier read failed.
 func (r *Reader) Next(n int) []byte {
 	if r.Err != nil {
 		return nil

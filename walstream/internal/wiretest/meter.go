@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 )
 
-// Dialer opens a connection for the live stream or the pull protocol.
+// Dialer opens a network connection to a node.
 type Dialer = func(context.Context) (net.Conn, error)
 
 // Meter counts the bytes that pass through connections, and can close a connection after it has read a given

@@ -1,4 +1,4 @@
-// Package wiretest provides test helpers shared by the live stream and the pull protocol.
+// Package wiretest provides test helpers shared by packages stream and pull.
 package wiretest
 
 import (
@@ -29,7 +29,7 @@ func Seeded(t testing.TB) *mathrand.Rand {
 	return mathrand.New(mathrand.NewPCG(seed, 0))
 }
 
-// Eventually polls ok until it returns true, and fails the test after Timeout.
+// Eventually polls the ok function until it returns true. It fails the test if that takes longer than Timeout.
 func Eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(Timeout); !ok(); time.Sleep(time.Millisecond) {
@@ -110,8 +110,8 @@ func (p *Port) Serve(t testing.TB, f func(ctx context.Context, conn net.Conn) er
 	})
 }
 
-// Txn returns transaction txid of database db in epoch 1. It contains the given page numbers, with content
-// from [Page].
+// Txn builds a test transaction for database db with the given TXID, in epoch 1. It contains the given page
+// numbers, with random content from [Page].
 func Txn(r *mathrand.Rand, db string, txid walstream.TXID, pageSize uint32, pages ...uint32) *walstream.Txn {
 	content := map[uint32][]byte{}
 	var count uint32
