@@ -9,16 +9,17 @@ import (
 	"sync"
 )
 
-// recordPayload is the number of bytes of encoded pages at which Encode starts a new record.
+// recordPayload is the size in bytes that a record's encoded pages must reach before Encode starts a new
+// record.
 const recordPayload = 256 << 10
 
-// Encode encodes a transaction as one or more records and calls emit for each record. emit must not retain
-// the slice. A record holds at most 256 KiB of encoded pages plus one page, so memory use does not depend
-// on the size of the transaction.
+// Encode encodes a transaction as one or more records and calls the emit callback for each record. The callback
+// must not retain the slice. A record holds at most 256 KiB of encoded pages plus one page, so memory use does
+// not depend on the size of the transaction.
 //
-// Encode reads t.Post.Checksum after iterating over the pages, so the iterator may set it. Errors from the
-// iterator and from emit are returned unwrapped. After an error, the records already emitted do not form a
-// complete transaction.
+// Encode reads t.Post.Checksum after iterating over the pages, so the page iterator may set that field. Errors
+// from the iterator and from the callback are returned unwrapped. After an error, the records already emitted
+// do not form a complete transaction.
 func Encode(t *Txn, emit func(record []byte) error) error {
 	if err := t.Validate(); err != nil {
 		return fmt.Errorf("encode transaction: %w", err)
@@ -43,8 +44,8 @@ func Encode(t *Txn, emit func(record []byte) error) error {
 	return emit(e.finish(t, true))
 }
 
-// EncodeOne encodes a transaction as a single record of at most max bytes. whole is false if the
-// transaction does not fit. Unlike [EncodeWithin], it returns a copy that the caller may keep.
+// EncodeOne encodes a transaction as a single record of at most max bytes. The boolean result is false if the
+// transaction does not fit. Unlike [EncodeWithin], EncodeOne returns a copy that the caller may keep.
 func EncodeOne(t *Txn, max int) (record []byte, whole bool, err error) {
 	whole, err = EncodeWithin(t, max, func(b []byte) error {
 		record = slices.Clone(b)
@@ -53,9 +54,9 @@ func EncodeOne(t *Txn, max int) (record []byte, whole bool, err error) {
 	return record, whole, err
 }
 
-// EncodeWithin encodes a transaction as a single record of at most max bytes, where max is capped at
-// [MaxRecordSize], and passes it to emit. If the transaction does not fit, it stops reading pages, emits
-// nothing, and returns false.
+// EncodeWithin encodes a transaction as a single record of at most max bytes and passes the record to the emit
+// callback, which must not retain it. The limit is capped at [MaxRecordSize]. If the transaction does not fit,
+// EncodeWithin stops reading pages, emits nothing, and returns false.
 func EncodeWithin(t *Txn, max int, emit func(record []byte) error) (bool, error) {
 	if err := t.Validate(); err != nil {
 		return false, fmt.Errorf("encode transaction: %w", err)

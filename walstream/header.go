@@ -23,9 +23,10 @@ const (
 	flagUncounted = 1 << 63
 )
 
-// Validate checks the rules that the log, the wire protocol and replicas rely on: a valid name, a known
-// kind, and a page size, page count and positions that suit the kind. Errors wrap [ErrHeader]. It ignores
-// Post.Checksum, which may be unknown until the pages have been read.
+// Validate checks the header rules that the transaction log, the wire protocol and replicas rely on. The
+// database name must be valid and the transaction kind known. The page size, page count and positions must suit
+// that kind. Validate ignores Post.Checksum, which may be unknown until the pages have been read. Errors wrap
+// [ErrHeader].
 func (h *Header) Validate() error {
 	switch {
 	case !ValidName(h.Database):
@@ -64,14 +65,14 @@ func validPageSize(n uint32) bool {
 	return n >= minPageSize && n <= maxPageSize && n&(n-1) == 0
 }
 
-// AppendHeader appends the encoding of h to b. The encoding is part of the versioned record format. All
-// numbers are big-endian:
+// AppendHeader appends the encoding of h to b. The encoding is part of the versioned record format. Sizes are
+// in bytes, and all numbers are big-endian:
 //
-//	length of the name (1)  name  kind (1)  page size (4)  page count (4)
+//	length of the database name (1)  name  kind (1)  page size (4)  page count (4)
 //	time, Unix milliseconds (8)  position before (24)  position after (24)
-//	Place: boot (16)  device (8)  inode (8)  salts (8)  frame (4)  checksum (8)
+//	location in the WAL: boot ID (16)  device (8)  inode (8)  salts (8)  frame (4)  checksum (8)
 //
-// The highest bit of the device number, which real devices do not use, stores h.Uncounted.
+// The highest bit of the device number, which real devices do not use, stores the flag h.Uncounted.
 func AppendHeader(b []byte, h *Header) []byte {
 	be := binary.BigEndian
 	b = append(b, byte(len(h.Database)))
@@ -97,8 +98,8 @@ func AppendHeader(b []byte, h *Header) []byte {
 	return be.AppendUint32(b, p.FrameCk[1])
 }
 
-// AppendPosition appends the 24-byte encoding of p that all formats share: epoch, TXID and checksum,
-// big-endian.
+// AppendPosition appends the 24-byte encoding of p to b: epoch, TXID and checksum, each big-endian. Several
+// file formats and network protocols share this encoding.
 func AppendPosition(b []byte, p Position) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(p.Epoch))
 	b = binary.BigEndian.AppendUint64(b, uint64(p.TXID))

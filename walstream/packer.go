@@ -7,13 +7,13 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Packer encodes pages in the format used by records and by frames of the pull protocol:
+// Packer encodes database pages for transaction records and for the pull protocol, with which a node fetches
+// missing data. Each page has this format, with sizes in bytes:
 //
 //	page number (4)  length, with the highest bit set for an LZ4 block (4)  data
 //
-// After a run of incompressible pages, such as encrypted or random data, it tries to compress only an
-// occasional page until one shrinks. The zero value is ready to use. A Packer is not safe for concurrent
-// use.
+// After a run of incompressible pages, such as encrypted or random data, a Packer tries to compress only an
+// occasional page until one shrinks. The zero value is ready to use. A Packer is not safe for concurrent use.
 type Packer struct {
 	lz4    lz4.Compressor
 	failed int // consecutive compression attempts that failed
@@ -23,7 +23,7 @@ type Packer struct {
 const (
 	packMaxFailures = 16 // consecutive failures after which Append stops trying to compress every page
 	packMinSavings  = 8  // compression must save at least 1/8 of the page
-	packSkip        = 15 // number of pages stored uncompressed between attempts, once packMaxFailures is reached
+	packSkip        = 15 // pages to store uncompressed between compression attempts after repeated failures
 )
 
 // Reset forgets earlier compression failures, so that Append tries to compress the next page.
@@ -54,9 +54,12 @@ func (p *Packer) Append(b []byte, no uint32, data []byte) []byte {
 	return b
 }
 
-// Unpack calls f for each page that a [Packer] appended to b, and returns the last page number. The data
-// passed to f is valid only during that call. Page numbers must ascend and lie in the range after+1 to
-// count. An error either comes from f or wraps [ErrCorrupt].
+// Unpack decodes the pages that a [Packer] appended to b and calls f for each one. The data passed to f is
+// valid only during that call. Page numbers must ascend, must be greater than the "after" argument, and must
+// not exceed the "count" argument.
+//
+// Unpack returns the last page number, or the "after" argument if b is empty. An error either comes from f or
+// wraps [ErrCorrupt].
 func Unpack(b []byte, pageSize, after, count uint32, f func(no uint32, data []byte) error) (uint32, error) {
 	r := Record{Header: Header{PageSize: pageSize, PageCount: count}, pages: b, maxNo: after}
 	if err := r.checkPages(); err != nil {

@@ -13,8 +13,8 @@ import (
 	"strings"
 )
 
-// TXID numbers the commits of a database consecutively from 1, without gaps across epochs. Zero means
-// "none".
+// TXID is a transaction ID. It numbers the commits of a database consecutively from 1, and the numbering
+// continues across epochs. Zero means "none".
 type TXID uint64
 
 // String returns 16 hex digits, so that lexical order matches numeric order.
@@ -57,14 +57,15 @@ func (e *Epoch) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-// Checksum is the checksum of one page, or the XOR of the checksums of all pages of a database. As in the LTX
-// format, it is a CRC-64/ISO with the highest bit set. Zero means "none".
+// Checksum is the checksum of one page, or the XOR of the checksums of all pages of a database. As in
+// Litestream's LTX file format, a page's checksum is a CRC-64/ISO. The highest bit is always set, except in the
+// zero value, which means "none".
 //
-// Page 1 is checksummed with byte 18 set to 2, because lsnode changes that byte to make a replica read-only.
-// The page that holds SQLite's lock bytes is left out.
+// Page 1 is checksummed with byte 18 (SQLite's write version) set to 2, because lsnode changes that byte to
+// make a replica read-only. The page that holds SQLite's lock bytes is left out.
 type Checksum uint64
 
-// ChecksumFlag is set in every checksum, so that none is zero.
+// ChecksumFlag is the bit that is set in every computed checksum, so that zero can mean "no checksum".
 const ChecksumFlag Checksum = 1 << 63
 
 // String returns 16 hex digits.
@@ -88,8 +89,9 @@ func (c *Checksum) UnmarshalText(text []byte) (err error) {
 // XOR adds the checksum of one page to the database checksum c, or removes it if it is already included.
 func (c Checksum) XOR(page Checksum) Checksum { return ChecksumFlag | (c ^ page) }
 
-// Position identifies a point in a database's log: the last transaction, the epoch in which it was logged,
-// and the checksum of the resulting content. It is comparable. The zero value precedes all transactions.
+// Position identifies a point in a database's history. It consists of an epoch, the ID of the last commit, and
+// the checksum of the database after that commit. Positions can be compared with ==. The zero value precedes
+// all transactions.
 type Position struct {
 	Epoch    Epoch
 	TXID     TXID
@@ -138,8 +140,8 @@ func ParsePosition(s string) (Position, error) {
 	return Position{Epoch(n[0]), TXID(n[1]), Checksum(n[2])}, nil
 }
 
-// CommitsBetween returns the number of commits between two positions on the same timeline, or 0 if to is
-// not after from.
+// CommitsBetween returns the number of commits from the first position to the second. It returns 0 unless the
+// second position has a higher TXID. Both positions must belong to the same history of the database.
 func CommitsBetween(from, to Position) uint64 {
 	if to.TXID <= from.TXID {
 		return 0
@@ -191,7 +193,7 @@ func ValidName(name string) bool {
 // [path.Match].
 func NameFits(name string, patterns []string) bool {
 	return slices.ContainsFunc(patterns, func(pattern string) bool {
-		fits, _ := path.Match(pattern, name) // callers validate patterns when they accept them
+		fits, _ := path.Match(pattern, name) // patterns are validated when the configuration is read
 		return fits
 	})
 }

@@ -17,30 +17,32 @@ import (
 var (
 	// ErrTorn means that the input ends in the middle of a record or of a transaction.
 	ErrTorn = errors.New("record is torn")
-	// ErrCorrupt means that the input is damaged or malformed. The log and the network protocols use it too.
+	// ErrCorrupt means that the input is damaged or malformed. The transaction log and the network protocols
+	// also use this error for data other than records.
 	ErrCorrupt = errors.New("record is corrupt")
 	// ErrVersion means that a record has an intact header with an unsupported format version. The network
 	// protocols also use it for an unsupported protocol version.
 	ErrVersion = errors.New("record has an unknown version")
 )
 
-// A record begins with these 28 bytes, in every version of the format; all
-// numbers are big-endian, the CRCs are CRC-32C:
+// Constants of the record format. A transaction is encoded as one or more records, called its parts. In every
+// version of the format, a record begins with the following 28 bytes. All numbers are big-endian, and the CRCs
+// are CRC-32C.
 //
 //	 0        4    5    6      8         12             16         20       24         28
 //	┌────────┬────┬────┬──────┬─────────┬──────────────┬──────────┬────────┬──────────┬──────┐
 //	│ "LSTX" │ver.│flag│hdrlen│ part no.│CRC of db name│ body len │body CRC│CRC of 0–23│ body │
 //	└────────┴────┴────┴──────┴─────────┴──────────────┴──────────┴────────┴──────────┴──────┘
 //
-// The body of version 1 is the transaction's header (the same in every part,
-// but Post.Checksum, which is zero in all but the last), then pages:
+// In version 1, the body starts with the transaction's header, which is hdrlen bytes long. Every part repeats
+// this header, but only the last part fills in Post.Checksum. The pages follow, each in this format:
 //
-//	page number (4)  length, highest bit: LZ4 block, else raw (4)  data
+//	page number (4)  length, with the highest bit set for an LZ4 block (4)  data
 const (
 	// RecordHeaderSize is the size of a record's fixed header, which is all that [RecordSize] and
 	// [RecordDatabase] need.
 	RecordHeaderSize = 28
-	// MaxRecordSize is the maximum size of a record. Readers never need to allocate more.
+	// MaxRecordSize is the maximum size of a record in bytes. A buffer of this size can hold any valid record.
 	MaxRecordSize = RecordHeaderSize + maxHeaderSize + maxPayload
 	// RecordVersion is the format version that this package writes.
 	RecordVersion = 1
@@ -82,16 +84,17 @@ func RecordSize(b []byte) (int, error) {
 // the records of other databases without decoding them. b must have been validated by [RecordSize].
 func RecordDatabase(b []byte) uint32 { return binary.BigEndian.Uint32(b[12:]) }
 
-// Record is one decoded part of a transaction. A small transaction has a single part, which is both First
-// and Last. A Record aliases the bytes that it was decoded from.
+// Record is one decoded part of a transaction. A large transaction is split into several parts; a small one has
+// a single part, with both First and Last set. A Record aliases the bytes that it was decoded from.
 type Record struct {
-	Header      // Post.Checksum is zero in all parts but the last
-	Part   int  // index within the transaction, from 0
-	First  bool // this is the transaction's first part (Part is 0)
-	Last   bool // this part completes the transaction
+	Header      // Post.Checksum is zero except in a transaction's last record
+	Part   int  // index of this record within its transaction, from 0
+	First  bool // true for a transaction's first record (Part is 0)
+	Last   bool // true for the record that completes a transaction
 	pages  []byte
-	minNo  uint32 // lowest and highest page number; 0 if there are no pages
-	maxNo  uint32
+	// minNo and maxNo are the lowest and highest page numbers in the record, or 0 if it has no pages.
+	minNo uint32
+	maxNo uint32
 }
 
 // DecodeRecord decodes b, which must be exactly one record, and verifies its length, CRCs and structure.
@@ -140,7 +143,8 @@ func (r *Record) decode(b []byte) error {
 	return r.checkPages()
 }
 
-// checkPages validates the page headers and sets minNo and maxNo, without decompressing any data.
+// checkPages validates the number and length of each page in the record, without decompressing any data. It
+// stores the lowest and highest page numbers in r.
 func (r *Record) checkPages() error {
 	for b := r.pages; len(b) > 0; {
 		if len(b) < pageHeader {
@@ -211,8 +215,8 @@ func Decode(b []byte) (*Txn, error) {
 	return &Txn{Header: r.Header, Pages: r.Pages}, nil
 }
 
-// PagesOf returns an iterator over the pages of records, which must be the parts of one transaction in
-// order. Iteration stops at the first error.
+// PagesOf returns an iterator over the pages in the given records. The records must be the parts of one
+// transaction, in order. Iteration stops at the first error.
 func PagesOf(records iter.Seq2[*Record, error]) Pages {
 	return func(yield func(Page, error) bool) {
 		for r, err := range records {
@@ -237,8 +241,8 @@ type Sequence struct {
 	maxNo  uint32
 }
 
-// Add checks the next part and reports whether it completes the transaction. Errors wrap [ErrCorrupt], and
-// the Sequence must not be used after an error.
+// Add checks the next record of a transaction and reports whether that record completes the transaction. Errors
+// wrap [ErrCorrupt], and the Sequence must not be used after an error.
 func (s *Sequence) Add(r *Record) (done bool, err error) {
 	if s.next == 0 {
 		s.header = r.Header

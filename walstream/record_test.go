@@ -349,8 +349,8 @@ func TestHeaderRoundTrip(t *testing.T) {
 	}
 }
 
-// No input causes a panic or a large allocation, and any single-record transaction that decodes can be
-// re-encoded with the same header and page numbers.
+// Decoding a record never panics or makes a large allocation, whatever the input. If a decoded single-record
+// transaction can be encoded again, the result has the same header and page numbers.
 func FuzzDecodeRecord(f *testing.F) {
 	b := smallRecord(f)
 	f.Add(b, false)

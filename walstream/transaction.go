@@ -12,25 +12,26 @@ type Kind uint8
 const (
 	// KindPages is an ordinary transaction that changes pages.
 	KindPages Kind = 1
-	// KindEpoch is an epoch record, the first record of a new primary. It has no pages, and raises the epoch
-	// without changing the TXID or checksum.
+	// KindEpoch is an epoch record, which a new primary logs to start its epoch for a database. The record has
+	// no pages, and raises the epoch without changing the TXID or checksum.
 	KindEpoch Kind = 2
-	// KindBase is a base record, which restarts a database's log at a new position. The content at that
-	// position came from outside the log: an existing file, a full copy or a repair. A base record has no pages
-	// and is never sent to other nodes.
+	// KindBase is a base record, which restarts a database's transaction log at a new position. The content at
+	// that position came from outside the log: an existing file, a full copy or a repair. A base record has no
+	// pages and is never replicated as a transaction.
 	KindBase Kind = 3
 )
 
 // Place is the location in the primary's WAL at which a transaction ends. It is logged with the transaction,
-// but is meaningful only on the node that captured it. When capture resumes, that node uses it to verify that
-// no commit was missed. The zero value means that no location is known.
+// but is meaningful only on the node that read the transaction from its own WAL. When that node resumes reading
+// the WAL, it uses the location to verify that it missed no commit. The zero value means that no location is
+// known.
 type Place struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file
 	Inode   uint64   // inode number of the database file
 	Salt    [2]uint32
-	Frame   uint32    // the transaction's last frame, from 1; 0 if the WAL is empty
-	FrameCk [2]uint32 // WAL checksum stored in that frame
+	Frame   uint32    // number of the transaction's last WAL frame, from 1; 0 if the WAL is empty
+	FrameCk [2]uint32 // checksum stored in the transaction's last WAL frame
 }
 
 // Header holds all of a transaction's data except its pages.
@@ -39,20 +40,22 @@ type Header struct {
 	Kind      Kind
 	PageSize  uint32
 	PageCount uint32 // database size in pages after the transaction; may be 0 unless Kind is KindPages
-	// Time is when the primary captured the newest commit, to the millisecond. An epoch or base record may
-	// hold the time of its own creation instead.
+	// Time is when the primary read the transaction's newest commit from the WAL, to the millisecond. A record
+	// that lsnode generates itself, such as one that starts an epoch, may hold the time of its own creation
+	// instead.
 	Time  time.Time
 	Pre   Position // position before the transaction; zero for KindBase
 	Post  Position // position after the transaction, which may combine several commits
 	Place Place
 	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. This happens
-	// when capture could not read the commits from the WAL, for example after downtime, and found the changed
-	// pages by comparing checksums instead.
+	// when lsnode could not read the individual commits, for example after downtime, and found the changed
+	// pages by comparing the database with its earlier state.
 	Uncounted bool
 }
 
-// Page is the newest image of one page. In page 1, byte 18 is always 2 (WAL mode), never the read-only mark
-// of a replica.
+// Page is the content of one database page after a transaction. In page 1, byte 18 (SQLite's write version) is
+// 2, for WAL mode, even if the page was read from a replica. A replica's own file has a higher value there,
+// which makes the file read-only.
 type Page struct {
 	No   uint32
 	Data []byte // exactly one page long
@@ -63,8 +66,9 @@ type Page struct {
 // unless its source documents otherwise, as package pull does for pages read from a connection.
 type Pages = iter.Seq2[Page, error]
 
-// Txn is the unit of replication: complete page images and the resulting database size. A large Txn is not
-// held in memory; its pages are read from the WAL or the log during iteration.
+// Txn is a transaction, the unit of replication. It consists of complete images of the changed pages and the
+// resulting database size. The pages need not be in memory: the iterator may read them from the WAL, the
+// transaction log or the network.
 type Txn struct {
 	Header
 	Pages Pages

@@ -16,10 +16,11 @@ import (
 	"github.com/prometheus/prometheus/promql/promqltest"
 )
 
-// series maps each series to its samples in promqltest notation, one every 30 seconds for an hour.
+// series maps each Prometheus time series, written as a metric name with labels, to its samples in promqltest
+// notation. There is one sample every 30 seconds for an hour.
 type series map[string]string
 
-// healthy returns the series of a healthy three-node cluster.
+// healthy returns the Prometheus time series of a healthy three-node cluster.
 func healthy() series {
 	all := series{}
 	for i, node := range []string{"n1", "n2", "n3"} {
@@ -59,8 +60,9 @@ func healthy() series {
 	return all
 }
 
-// with returns a copy of s with some samples replaced. Each key in the argument is a prefix of series
-// names, and its value is the new samples for all matching series. It panics if a prefix matches nothing.
+// with returns a copy of s in which some time series have new samples. Each key of the changes map is a prefix,
+// and its value replaces the samples of every series that starts with that prefix. The method panics if a
+// prefix matches no series.
 func (s series) with(changes series) series {
 	out := maps.Clone(s)
 	for key, values := range changes {
@@ -77,7 +79,8 @@ func (s series) with(changes series) series {
 	return out
 }
 
-// alerts returns the names of the alerts whose expressions match 30 minutes into the samples in s.
+// alerts loads the samples in s and evaluates each Prometheus alert expression at minute 30. It returns the
+// names of the alerts that match, ignoring their "for" durations.
 func alerts(t *testing.T, s series) []string {
 	t.Helper()
 	var load strings.Builder
@@ -133,8 +136,8 @@ func TestAlerts(t *testing.T) {
 		"LsnodeChecksumMismatch":           {series{`lsnode_checksum_mismatches_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeNoGuard":                    {series{`lsnode_guard_alive{instance="n3"`: "0x120"}, nil},
 		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1"`: "1x120"}, nil},
-		// The next two timestamps must be far in the past. They are negative because the test clock starts at
-		// 0.
+		// The next two alerts need timestamps that are days in the past. The values are negative because the
+		// test clock starts at 0.
 		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},
 		"LsnodeArchiveUntested":    {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
 		"LsnodeArchiveBehind":      {series{`lsnode_archive_backlog_seconds{instance="n1"`: "400x120"}, nil},

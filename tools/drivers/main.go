@@ -1,10 +1,11 @@
-// Command drivers is a test application for pure-Go SQLite drivers. They cannot load lsnode.so, so it wraps
-// them with package sqldriver.
+// Command drivers is a test application for pure-Go SQLite drivers. These drivers cannot load the SQLite
+// extension lsnode.so, so the command wraps them with package sqldriver, which waits for commits to be
+// replicated.
 //
 //	drivers modernc|ncruces DATABASE DATADIR
 //
-// It executes each line of stdin as SQL and prints the outcome. If a line starts with the word
-// "transaction", the rest runs in an explicit transaction.
+// The command executes each line of stdin as SQL and prints the outcome. If a line starts with the word
+// "transaction", the rest of the line runs in an explicit transaction.
 package main
 
 import (
@@ -71,7 +72,8 @@ func run(name, database, dataDir string) error {
 	return nil
 }
 
-// fill leaves count idle connections in the pool, each of which has read from the database.
+// fill opens the given number of connections, reads from the database on each, and leaves them idle in the
+// pool.
 func fill(db *sql.DB, count int) error {
 	db.SetMaxIdleConns(count)
 	for range count {

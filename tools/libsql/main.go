@@ -22,7 +22,7 @@ import (
 	"gorm.io/gorm/logger"
 )
 
-// User is a model with the column types that applications typically use.
+// User is a GORM model with the column types that applications typically use.
 type User struct {
 	ID       uint
 	Name     string `gorm:"uniqueIndex"`

@@ -17,8 +17,8 @@ import (
 	"github.com/CycloneDX/cyclonedx-go"
 )
 
-// components writes a CycloneDX bill of materials for a binary: the Go modules in its build information and
-// the linked C libraries.
+// components writes a CycloneDX software bill of materials for a binary. The bill lists the Go modules in the
+// binary's build information and the linked C libraries.
 func (r *release) components(t target, program, name string) (err error) {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
@@ -64,7 +64,7 @@ func component(path, version string) cyclonedx.Component {
 		PackageURL: url}
 }
 
-// linked returns the component for a linked C library.
+// linked returns the bill-of-materials entry for a C library that is linked into the binary.
 func linked(name, version string) cyclonedx.Component {
 	url := fmt.Sprintf("pkg:generic/%s@%s", name, version)
 	return cyclonedx.Component{Type: cyclonedx.ComponentTypeLibrary, BOMRef: url, Name: name, Version: version,

@@ -1,10 +1,13 @@
 // Command release builds the release files for linux/amd64 and linux/arm64: tar archives, Debian and RPM
 // packages, bills of materials, and checksums. Run it from the repository root:
 //
-//	go run -C tools/release . v1.2.3 [DIR]    default: dist
+//	go run -C tools/release . v1.2.3 [DIR]
 //
-// It requires Go, gcc and Debian's gcc-aarch64-linux-gnu. The output is reproducible given the same commit,
-// Go version and C compiler. DIR/image is the build context for deploy/release.Dockerfile.
+// DIR is the output directory and defaults to dist in the repository root. A relative DIR is resolved against
+// tools/release. DIR/image is the build context for deploy/release.Dockerfile.
+//
+// The command requires Go and the C compilers x86_64-linux-gnu-gcc and aarch64-linux-gnu-gcc, which Debian
+// provides. The output is reproducible given the same commit, Go version and C compilers.
 package main
 
 import (
@@ -50,8 +53,8 @@ var targets = []target{
 
 var versionForm = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z.-]+)?$`)
 
-// run builds a release for the given targets. They must include this machine's architecture, because that
-// binary is run to generate the man pages and shell completions.
+// run builds a release for the given targets. The targets must include this machine's architecture, because the
+// native lsnode binary is executed to generate the man pages and shell completions.
 func run(args []string, targets ...target) error {
 	if len(args) < 1 || len(args) > 2 || !versionForm.MatchString(args[0]) {
 		return errors.New("usage: go run -C tools/release . v1.2.3 [DIR]")
@@ -113,15 +116,15 @@ func newRelease(args []string) (*release, error) {
 	return r, r.date()
 }
 
-// ours reports whether the output directory looks like the output of an earlier run, that is, whether it
-// contains "image".
+// ours reports whether the output directory looks like the output of an earlier run, that is, whether it has an
+// entry named "image".
 func (r *release) ours() bool {
 	_, err := os.Stat(filepath.Join(r.dir, "image"))
 	return err == nil
 }
 
-// date sets r.commit and r.time. The time is SOURCE_DATE_EPOCH if that is set, and otherwise the commit
-// time.
+// date sets r.commit and r.time from Git's HEAD commit. The environment variable SOURCE_DATE_EPOCH, if set,
+// overrides the time.
 func (r *release) date() error {
 	out, gitErr := exec.Command("git", "-C", r.root, "-c", "safe.directory="+r.root, "log", "-1",
 		"--format=%H %ct").Output()

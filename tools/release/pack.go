@@ -18,7 +18,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// pack creates the tar archive, the packages and the bill of materials for one target.
+// pack creates the tar archive, the Debian and RPM packages and the bill of materials for one target
+// architecture.
 func (r *release) pack(t target, program, texts string) error {
 	stage, err := os.MkdirTemp("", "lsnode-release-")
 	if err != nil {
@@ -124,7 +125,8 @@ func (r *release) packageAs(format, arch, stage string) (err error) {
 	return packager.Package(info, out)
 }
 
-// sums writes SHA256SUMS for all published files.
+// sums writes the file SHA256SUMS, which lists the checksum of each file at the top level of the output
+// directory.
 func (r *release) sums() error {
 	entries, err := os.ReadDir(r.dir)
 	if err != nil {

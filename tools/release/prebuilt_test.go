@@ -13,21 +13,24 @@ import (
 
 // Environment variables that shorten repeated runs of the long tests. Their values are absolute paths.
 const (
-	// binaryVariable names an lsnode binary to package instead of building a release. "{version}" in the path
-	// is replaced by v1.0.0 or v1.0.1, for the tests that check which version runs.
+	// binaryVariable is the environment variable that holds the path of an existing lsnode binary. If it is
+	// set, the tests that need packages use that binary instead of building one. "{version}" in the path is
+	// replaced by v1.0.0 or v1.0.1, for the tests that check which version runs.
 	binaryVariable = "LSNODE_TEST_BINARY"
-	// cacheVariable names a directory that persists between test runs. It holds the Debian root file systems
-	// for the tests, and the packages last built from the binary in LSNODE_TEST_BINARY.
+	// cacheVariable is the environment variable that names a directory to reuse between test runs. The
+	// directory holds the Debian root file systems for the tests, and the packages last built from the binary
+	// in LSNODE_TEST_BINARY.
 	cacheVariable = "LSNODE_TEST_CACHE"
 )
 
 func cacheDir() string { return cmp.Or(os.Getenv(cacheVariable), releases) }
 
-// repackaged holds the versions that the function prebuilt has already packaged in this test run. Packages
-// from an earlier run do not count, because they may be stale.
+// repackaged holds the versions that this test run has already packaged from an existing binary. Packages from
+// an earlier run are rebuilt, because they may be stale.
 var repackaged = map[string]bool{}
 
-// prebuilt creates hosts.sh and the packages for an existing binary, and returns their directory.
+// prebuilt builds the Debian and RPM packages from an existing lsnode binary and returns their directory. It
+// also copies the setup script hosts.sh there.
 func prebuilt(t *testing.T, version, binary string) string {
 	t.Helper()
 	must := func(err error) {
@@ -52,7 +55,8 @@ func prebuilt(t *testing.T, version, binary string) string {
 	return r.dir
 }
 
-// The Debian package has the binary at the path from which hosts.sh extracts it.
+// The Debian package contains the binary at /usr/bin/lsnode, the path from which the setup script hosts.sh
+// extracts it.
 func TestPackageContents(t *testing.T) {
 	long(t)
 	for _, version := range []string{"v1.0.0", "v1.0.1"} {

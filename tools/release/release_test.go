@@ -136,21 +136,24 @@ func TestPackage(t *testing.T) {
 	t.Log(command(t, "unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc="+filepath.Join(root, "proc"), "chroot", root, "sh", "/install.sh"))
 }
 
-// hosts.sh sets up three systemd hosts over SSH and upgrades them under write load.
+// The setup script deploy/hosts.sh can install lsnode on three systemd hosts over SSH and upgrade them under
+// write load. The scenario is in testdata/upgrade.sh.
 func TestHosts(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "upgrade.sh"))) }
 
-// hosts.sh can be rerun after an interruption, with new settings, and after lsnode was removed.
+// The setup script deploy/hosts.sh can be rerun after an interruption, with new settings, and after lsnode was
+// removed. The scenario is in testdata/again.sh.
 func TestHostsAgain(t *testing.T) { t.Log(runOnHosts(t, filepath.Join("testdata", "again.sh"))) }
 
-// hosts.sh handles ordinary input and mistakes on real hosts, and a purge leaves nothing behind.
+// The setup script deploy/hosts.sh accepts typical input, such as SSH aliases, and rejects typical mistakes.
+// Purging the package afterwards removes the binary, the configuration and the systemd units.
 func TestHostsInput(t *testing.T) {
 	long(t)
 	buildS3Server(t)
 	t.Log(runOnHosts(t, filepath.Join("testdata", "input.sh"), djangoPackages...))
 }
 
-// The commands in docs/deploy.md put an existing Django application under lsnode and deploy a migration under
-// load.
+// The commands in docs/deploy.md work: they set up lsnode for an existing Django application and deploy a
+// schema migration under load.
 func TestDjango(t *testing.T) {
 	long(t)
 	if err := copyFile(filepath.Join("..", "..", "docs", "deploy.md"), filepath.Join(packaged(t, "v1.0.1"), "deploy.md")); err != nil {
@@ -161,8 +164,9 @@ func TestDjango(t *testing.T) {
 
 var djangoPackages = []string{"python3-django", "gunicorn", "sudo"}
 
-// When a host restarts, the outage that a browser user sees is within the expected range for each
-// configuration in docs/address.md. The test also measures the outage when a host vanishes.
+// When a host restarts, a browser user sees an outage of the expected length. The test checks each way of
+// addressing the cluster in docs/address.md, such as a floating IP address or a load balancer. It also measures
+// the outage when a host silently drops off the network.
 func TestAddress(t *testing.T) {
 	long(t)
 	next := packaged(t, "v1.0.1")
@@ -193,9 +197,9 @@ func runOnHosts(t *testing.T, script string, packages ...string) string {
 	return command(t, "bash", filepath.Join("testdata", "three.sh"), root, packaged(t, "v1.0.0"), next, script)
 }
 
-// debian returns a cached directory that holds a minimal Debian system with the given comma-separated
-// packages. Any further arguments name packages to install afterwards with apt-get, because debootstrap
-// cannot resolve complex dependencies such as a browser's.
+// debian returns a cached directory that holds a minimal Debian system, created by debootstrap with the given
+// comma-separated packages. Any further arguments name packages to install afterwards with apt-get, because
+// debootstrap cannot resolve complex dependencies such as a browser's.
 func debian(t *testing.T, packages string, later ...string) string {
 	t.Helper()
 	root := filepath.Join(cacheDir(), strings.Join(append([]string{packages}, later...), ","))

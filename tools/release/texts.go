@@ -10,9 +10,9 @@ import (
 	"strings"
 )
 
-// texts collects the architecture-independent files, such as the systemd unit, configuration and licences,
-// and returns their directory. The binary itself generates the man pages and completions, so that they
-// match its version.
+// texts collects the architecture-independent release files, such as the systemd unit, configuration and
+// licenses, and returns their directory. It runs the newly built lsnode binary to generate the man pages and
+// shell completions, so that they match that binary's version.
 func (r *release) texts(program string) (string, error) {
 	dir := filepath.Join(r.dir, "image", "texts")
 	if err := os.MkdirAll(filepath.Join(dir, "completions"), 0o755); err != nil {
@@ -45,8 +45,8 @@ func (r *release) texts(program string) (string, error) {
 	return dir, os.WriteFile(filepath.Join(dir, "LICENSES"), licences, 0o644)
 }
 
-// licences returns the licence texts of Go and all linked modules. Most of them must be distributed with
-// the binary.
+// licences returns the license texts of Go and of the third-party modules that lsnode links. Most of these
+// licenses require their text to be distributed with the binary.
 func (r *release) licences() ([]byte, error) {
 	const form = `{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}}{{"\t"}}{{.Dir}}{{end}}{{end}}`
 	cmd := exec.Command("go", "list", "-deps", "-f", form, "./cmd/lsnode")

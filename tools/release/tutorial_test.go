@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// step is a block of tutorial commands and the lines that it must print.
+// step is a block of shell commands from the tutorial, with the lines that the commands must print.
 type step struct{ commands, prints string }
 
 var fenced = regexp.MustCompile("(?ms)^```(shell|text)\n(.*?)^```$")
@@ -47,19 +47,21 @@ func application(t *testing.T) string {
 	return ""
 }
 
-// buildS3Server builds versitygw into the directory that the hosts' scripts see as /new.
+// buildS3Server builds the S3 server versitygw into the directory of release v1.0.1. Test scripts see that
+// directory as /new in their container.
 func buildS3Server(t *testing.T) {
 	t.Helper()
 	command(t, "go", "build", "-C", filepath.Join("..", "versitygw"), "-o", filepath.Join(packaged(t, "v1.0.1"), "versitygw"),
 		"github.com/versity/versitygw/cmd/versitygw")
 }
 
-// The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. Its
-// two deploys, one with a failing migration, run under load and cause neither a failed request nor a failover.
+// The tutorial's commands produce the documented output on three fresh hosts with a real S3 server. The
+// tutorial deploys two application updates, one with a failing migration. The test runs both under load and
+// checks that no request fails and no failover occurs.
 func TestTutorial(t *testing.T) {
 	long(t)
 	steps := tutorial(t, strings.NewReplacer(
-		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // three.sh sets these variables
+		"HOST1=10.0.0.1 HOST2=10.0.0.2 HOST3=10.0.0.3", "", // the test harness testdata/three.sh sets these variables
 		"s3://BUCKET/notes?region=eu-central-1", "s3://archive/notes?endpoint=http://own:7070&region=us-east-1&path-style=true",
 		"=KEY\n", "=lsnodetest\n", "=SECRET\n", "=lsnodetestsecret\n",
 	))

@@ -22,10 +22,10 @@ type Stats struct {
 	Copying     time.Duration // total duration of the checkpoints
 	Restarts    uint64        // WAL restarts
 	Kept        uint64        // checkpoints that should have restarted the WAL but could not, usually because of readers
-	// KeptSince is the time of the first checkpoint counted in Kept since the last WAL restart, or zero if
-	// there was none.
+	// KeptSince is the time at which a checkpoint first failed to perform a due WAL restart, usually because of
+	// readers. It is zero if no such failure has occurred since the last WAL restart.
 	KeptSince time.Time
-	Paused    time.Duration // total time that applying was paused for WAL restarts
+	Paused    time.Duration // total time that Apply was blocked by attempts to restart the WAL
 }
 
 // Stats returns the current statistics.
@@ -38,14 +38,14 @@ func (r *Replica) Stats() Stats {
 	return s
 }
 
-// Run checkpoints the WAL and records the position until ctx is done, and then returns ctx's cause. When
-// the WAL has grown by about Config.CheckpointFrames, or nothing has been applied for Config.IdleAfter, Run
-// copies the WAL into the database, restarts the WAL if possible, and records the position. Under
-// continuous load a restart requires pausing Apply, which Run does once the WAL reaches four times
-// CheckpointFrames.
+// Run performs the replica's background checkpoints until ctx is done, and then returns ctx's cause. A
+// checkpoint starts when the WAL has grown by about Config.CheckpointFrames, or when nothing has been applied
+// for Config.IdleAfter. Run then copies the WAL into the database, restarts the WAL if possible, and records
+// the applied position in the state file. Under continuous load a WAL restart requires pausing Apply, which Run
+// does once the WAL reaches four times CheckpointFrames.
 //
-// An idle replica has no open connection and causes no wakeups. Failures, such as a full disk, are logged
-// and retried. Only one Run may be active at a time.
+// After an idle replica has been checkpointed completely, Run sleeps until the next Apply or Fence. Failures,
+// such as a full disk, are logged and retried. Only one Run may be active at a time.
 func (r *Replica) Run(ctx context.Context) error {
 	idle := time.NewTimer(r.c.IdleAfter)
 	defer idle.Stop()
@@ -66,7 +66,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		var blocked bool
 		var err error
 		sqlitedb.Apart(func() { blocked, err = r.checkpoint(ctx, isIdle) })
-		if errors.Is(err, ErrNotFenced) { // the database was unfenced in the meantime
+		// The database was made writable during the checkpoint, which is not a failure.
+		if errors.Is(err, ErrNotFenced) {
 			err = nil
 		}
 		if ctx.Err() == nil {
@@ -77,7 +78,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
-		// Let the WAL grow further before the next checkpoint, because each failed attempt is costly.
+		// The checkpoint failed or could not restart the WAL. Let the WAL grow further before the next attempt,
+		// because each failed attempt is costly.
 		case blocked || err != nil:
 			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
@@ -99,8 +101,8 @@ func (r *Replica) checkpointInterval() uint32 {
 	return n - n/4 + rand.Uint32N(n/2+1)
 }
 
-// releaseIdleResources frees the buffers and the descriptor that are needed only while transactions are
-// being applied.
+// releaseIdleResources frees the buffers and the checkpoint file descriptor, which are needed only while
+// transactions are being applied.
 func (r *Replica) releaseIdleResources() error {
 	r.apply.Lock()
 	r.apply.page1, r.apply.update = nil, new(pagesum.Update)
@@ -115,16 +117,17 @@ func (r *Replica) walFrames() uint32 {
 	return h.MaxFrame
 }
 
-// checkpoint copies the WAL into the database, restarts the WAL if possible, and records the position.
-// blocked reports that the checkpoint was skipped or that a due restart had to be postponed, usually because
-// of readers.
+// checkpoint copies the WAL into the database, restarts the WAL if possible, and records the applied position
+// in the state file. It does nothing unless the Replica is fenced (holds the write lock). The boolean result is
+// true if the checkpoint or a due WAL restart had to be postponed, usually because of readers.
 func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Skip the checkpoint if another program may have overwritten the file with a different database. Our WAL
-	// pages would make that database look like a damaged replica, and the node would repair it instead of
-	// saving it in quarantine. A WAL that has grown too long is checkpointed regardless.
+	// Skip the checkpoint if another program may have overwritten the file with a different database. Copying
+	// our WAL pages into that database would make it look like a damaged replica. The node would then repair
+	// the file instead of setting it aside for the operator. A WAL that has grown too long is checkpointed
+	// regardless.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -149,15 +152,15 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	return blocked, r.recordPosition(ctx, false)
 }
 
-// needsFullVerify reports whether the replica has a known position but all its pages must still be
-// verified.
+// needsFullVerify reports whether the replica has a known position that cannot be trusted until every page has
+// been verified against its checksum.
 func (r *Replica) needsFullVerify() bool { return r.Doubt() == DoubtAll && !r.Applied().IsZero() }
 
-// copyConcurrently checkpoints without blocking Apply. It returns how many of the frames that were in the
-// WAL at the start could not be copied because of readers.
+// copyConcurrently checkpoints the WAL without blocking Apply. It considers the frames that are in the WAL when
+// it starts, and returns how many of them remain uncopied, usually because of readers.
 //
-// It copies only frames whose transactions are durable in the log. Otherwise a power loss could leave the
-// replica ahead of its log.
+// It copies only frames whose transactions are durable in the node's transaction log. Otherwise a power loss
+// could leave the replica ahead of that log.
 func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err error) {
 	r.apply.Lock()
 	end := r.apply.w.Header().MaxFrame
@@ -165,18 +168,20 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 	if err := r.copyFrames(ctx, end); err != nil {
 		return 0, err
 	}
-	// A partial checkpoint does not fsync the database file. Sync it now, so that the later fsync, which blocks
-	// Apply, has less to write.
+	// A partial checkpoint does not fsync the database file, so sync the file now. The fsync before a WAL
+	// restart, which blocks Apply, then has less to write.
 	if err := r.syncMain(); err != nil {
 		return 0, err
 	}
 	return end - min(end, r.files.Index.Backfill()), nil
 }
 
-// copyFrames syncs the transaction log and checkpoints the WAL up to frame end, as far as readers allow. It
-// does nothing if the files have been replaced, so as not to mix WAL pages into another database.
+// copyFrames syncs the transaction log and then checkpoints the WAL up to the given frame number, as far as
+// readers allow. It does nothing if the database's files have been replaced on disk, so as not to mix WAL pages
+// into another database.
 func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
-	if replaced, _ := r.c.DB.Replaced(); replaced { // the owner of the Replica detects and reports the replacement
+	// Report no error, because the code that uses this Replica detects a replaced file separately.
+	if replaced, _ := r.c.DB.Replaced(); replaced {
 		return nil
 	}
 	if err := r.c.SyncLog(ctx); err != nil {
@@ -186,11 +191,12 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart restarts the WAL if all frames are copied and no reader needs them. Apply is blocked meanwhile.
+// restart resets the WAL to its first frame, if all frames have been checkpointed and no reader needs them. It
+// reports whether it succeeded. Apply is blocked meanwhile.
 //
-// If pause is set, restart also copies the remaining frames and waits for readers. Readers that start
-// during the wait use the newest read mark, or read lock 0 once everything is copied, so the number of
-// blocking readers can only fall.
+// If the pause argument is true, restart first checkpoints the remaining frames, and waits a limited time for
+// readers to finish. New readers do not prolong these waits. They read the latest commit, which does not block
+// the checkpoint. After the checkpoint they read only the database file, which does not block the reset.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -220,17 +226,18 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	return r.apply.w.Restart(wait, r.walSizeLimit())
 }
 
-// walSizeLimit returns the size in bytes above which a restart truncates the -wal file to zero. The limit
-// leaves room for the current workload, so that the file need not regrow each time, but reclaims the space
-// used by one long reader or large transaction.
+// walSizeLimit returns the size in bytes above which a WAL restart truncates the -wal file to zero. The limit
+// leaves room for the current workload, so that the file need not regrow after each restart. A file that grew
+// unusually large, because of a long-running reader or a large transaction, is truncated.
 func (r *Replica) walSizeLimit() int64 {
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
 }
 
-// pauseTimeout returns how long Apply may be paused to wait for readers. The longer readers have prevented
-// a restart, the longer the timeout. On a machine that is short of CPU, some reader is always descheduled
-// in the middle of a read, so a fixed short timeout would never suffice.
+// pauseTimeout returns how long Apply may be paused to wait for readers before a WAL restart. The longer
+// readers have prevented the WAL from restarting, the longer the timeout, up to 40 times Config.MaxPause. A
+// fixed short timeout would never suffice on an overloaded machine, where some reader is always descheduled in
+// the middle of a read.
 func (r *Replica) pauseTimeout() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -247,9 +254,9 @@ func (r *Replica) syncMain() error {
 	return nil
 }
 
-// copyRemainingLocked waits up to pauseTimeout for readers of older snapshots to finish, and then
-// checkpoints the rest of the WAL as far as readers allow. It syncs the log first. No frames are added
-// meanwhile, so the database file cannot get ahead of the log.
+// copyRemainingLocked waits a limited time for readers of older snapshots to finish. It then syncs the
+// transaction log and checkpoints the rest of the WAL as far as readers allow. The caller holds r.apply, so no
+// frames are added meanwhile and the database file cannot get ahead of the synced log.
 func (r *Replica) copyRemainingLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {

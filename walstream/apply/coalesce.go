@@ -10,21 +10,22 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged: they have a gap,
-// belong to different databases, differ in page size, or include a base record ([walstream.KindBase]). The
-// merged transaction's page iterator also returns it if pages are missing when the input is reread.
+// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged. That is the case if
+// they have a gap, belong to different databases, differ in page size, or include a record that restarts the
+// log ([walstream.KindBase]). The merged transaction's page iterator also returns this error if it rereads the
+// input and finds pages missing.
 var ErrNotOneLine = errors.New("transactions are not consecutive")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
 const DefaultCoalesceMemory = 64 << 20
 
-// Coalesce merges consecutive transactions into one that holds the newest image of each page still in the
-// database at the end. It returns nil if txns is empty. The result is of KindEpoch if all inputs are epoch
-// records.
+// Coalesce merges consecutive transactions into one. The result holds the newest image of each changed page,
+// except pages that a later transaction truncated away. Coalesce returns nil if txns is empty. If all inputs
+// only start a new epoch ([walstream.KindEpoch]), the result has that kind too.
 //
-// Coalesce buffers at most memory bytes of pages (0 means [DefaultCoalesceMemory]), plus a few bytes per
-// page number. If the pages do not fit, it iterates over txns several times. txns must yield the same
-// transactions each time; additional ones at the end are ignored.
+// The memory argument limits the buffered page images, in bytes; 0 means [DefaultCoalesceMemory]. Each page
+// number takes a few more bytes. If the pages do not fit, the result's page iterator rereads txns several
+// times. txns must yield the same transactions each time; additional ones at the end are ignored.
 func Coalesce(txns iter.Seq2[*walstream.Txn, error], memory int) (*walstream.Txn, error) {
 	if memory <= 0 {
 		memory = DefaultCoalesceMemory
@@ -50,8 +51,8 @@ type coalescer struct {
 	imageBytes int               // total size of the cached images in bytes
 }
 
-// read makes the first pass. It finds the transaction with the newest image of each page, and caches the
-// images while they fit in memory.
+// read makes the first pass over the input transactions. It finds the transaction with the newest image of each
+// page, and caches the images while they fit in memory.
 func (c *coalescer) read() error {
 	for t, err := range c.txns {
 		if err != nil {

@@ -20,22 +20,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// ErrExists is wrapped by the error of [Create] if another file is in the way, or if the path has a -wal or
-// -journal file. An unused empty file or a placeholder (see [CreatePlaceholder]) is not in the way.
+// ErrExists is wrapped by the error of [Create] if the replica's path already has a file, or has a -wal or
+// -journal file next to it. Two kinds of file are replaced without this error: a zero-length file that no
+// SQLite client has locked, and the read-only stand-in from [CreatePlaceholder].
 var ErrExists = errors.New("a file already exists at the replica's path")
 
-// tempPrefix is the file name prefix of replicas and placeholders under construction.
+// tempPrefix starts the name of the temporary file in which a new replica, or its empty read-only placeholder,
+// is built.
 const tempPrefix = ".lsnode-new-"
 
 // CreateOptions configures [Create], which builds the replica in a hidden temporary file next to its final
 // path.
 type CreateOptions struct {
 	// From optionally names an existing file in which to build the replica, instead of a new temporary file.
-	// Its content is kept unless overwritten. The file is moved to the replica's path only on success. If that
-	// path is on another file system, the error wraps [unix.EXDEV].
+	// The file is not cleared first, and is moved to the replica's path only once it is complete. If that path
+	// is on another file system, the error wraps [unix.EXDEV].
 	From string
-	// FileMode and FileGroup are the mode and group of the new file. By default it inherits mode, group and
-	// owner from the file that it replaces, or else gets DefaultMode and the process's group.
+	// FileMode and FileGroup, if not zero, are the mode and group of the new file. By default the new file
+	// inherits mode, group and owner from the file that it replaces. If it replaces no file, it gets
+	// DefaultMode and the process's group.
 	FileMode  os.FileMode
 	FileGroup int
 	// DefaultMode is the new file's mode if FileMode is 0 and no file is replaced. If DefaultMode is 0 too,
@@ -43,19 +46,20 @@ type CreateOptions struct {
 	DefaultMode os.FileMode
 	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table
-	// StatePath optionally names a state file. Before the replica appears at its path, its position is recorded
-	// there as if after a clean shutdown.
+	// StatePath optionally names the replica's state file. Before the replica appears at its path, Create
+	// records the replica's position in the state file, flagged as a clean shutdown.
 	StatePath string
 }
 
-// Create creates a new replica: a fenced database of h.PageCount pages. Pages that the iterator does not
-// yield are filled with zeros. The file is built under a temporary name, verified against h.Post.Checksum,
-// synced, and atomically moved to path.
+// Create creates a new replica: a database of h.PageCount pages that SQLite treats as read-only. Pages that the
+// iterator does not yield are filled with zeros. The file is built under a temporary name, verified against
+// h.Post.Checksum, synced, and atomically moved to path.
 //
-// Create replaces only a placeholder (see [CreatePlaceholder]) or an unused empty file, which many clients
-// create when they open a database that does not exist yet. Errors include [ErrExists], [ErrChecksum],
-// [ErrMalformed], [ErrPageSize] if o.Table has another page size, and those of the iterator, ctx and the
-// file system.
+// Create replaces only two kinds of file. One is the read-only stand-in from [CreatePlaceholder]. The other is
+// an unlocked zero-length file, which many clients create when they open a database that does not exist yet.
+//
+// Errors include [ErrExists], [ErrChecksum], [ErrMalformed], [ErrPageSize] if o.Table has another page size,
+// and those of the iterator, ctx and the file system.
 func Create(ctx context.Context, path string, h *walstream.Header, pages walstream.Pages, o CreateOptions) error {
 	return CreateWith(ctx, path, o, func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error) {
 		if err := checkSize(h); err != nil {
@@ -73,10 +77,13 @@ func Create(ctx context.Context, path string, h *walstream.Header, pages walstre
 	})
 }
 
-// CreateWith is like [Create], but fill writes the content: page n at offset (n-1) × page size, and page 1
-// with [sqlitefile.MarkFenced]. Unwritten pages are zero. fill returns the header and the checksum table of
-// the content. The table is flushed, if it is backed by a file, and the position is recorded in
-// o.StatePath. o.Table is ignored.
+// CreateWith is like [Create], but the fill callback writes the content. The callback must write page n at
+// offset (n-1) × page size, and must make page 1 read-only by setting its write version to
+// [sqlitefile.MarkFenced]. Unwritten pages are zero, unless the file o.From has data there.
+//
+// The callback returns a header that describes the content, and the table of its page checksums. CreateWith
+// flushes that table if it is backed by a file. If o.StatePath is set, CreateWith records the header's Post
+// position there. o.Table is ignored.
 func CreateWith(ctx context.Context, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (err error) {
@@ -130,8 +137,10 @@ func checkSize(h *walstream.Header) error {
 	return nil
 }
 
-// install moves the finished replica from name to path. If path does not exist, install first creates a
-// placeholder there, so that the move can be a plain rename, which every file system supports.
+// install moves the finished replica from the file called name to path, without overwriting an application's
+// database. If path does not exist, install first reserves it with a placeholder (an empty read-only database).
+// No application can then create a database there, so a plain rename, which every file system supports, is
+// safe.
 func install(name, path string) error {
 	if err := checkNoConflict(path); err != nil {
 		return err
@@ -145,10 +154,12 @@ func install(name, path string) error {
 	return replaceEmpty(name, path)
 }
 
-// replaceEmpty moves the finished replica from name over the empty file at path. It takes all of SQLite's
-// locks on the empty file, so that no client is using it. Afterwards it makes the old file read-only to
-// SQLite. Otherwise a client that still has the old file open would write to an unlinked file and lose the
-// data. Such a client finds the replica when it reopens the path.
+// replaceEmpty moves the finished replica from the file called name over the zero-length file at path. It first
+// takes all of SQLite's locks on the zero-length file, and fails if a client holds any of them.
+//
+// A client may still have the displaced file open, and its writes to that unlinked file would be lost. To
+// prevent such writes, replaceEmpty turns the displaced file into a read-only database. The client finds the
+// replica when it reopens the path.
 func replaceEmpty(name, path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -178,12 +189,12 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked moves the finished replica from name over f, the locked empty file at path. It is the
-// fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
+// replaceLocked moves the finished replica from the file called name over f, the locked empty file at path. It
+// is the fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
 //
 // It first turns f into a placeholder (an empty read-only database). Clients that have f open thus become
-// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: if
-// another process moves a file to path just before the rename, that file is overwritten.
+// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: if another
+// process moves a file to path just before the rename, that file is overwritten.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {
@@ -198,8 +209,9 @@ func replaceLocked(f *os.File, name, path string) error {
 	return os.Rename(name, path)
 }
 
-// checkNoConflict returns an error that wraps ErrExists if path has a -wal or -journal file, or if path
-// exists and is neither an empty file nor a placeholder.
+// checkNoConflict returns an error that wraps ErrExists if path exists or has a -wal or -journal file. A
+// zero-length file or a placeholder (an empty read-only database from CreatePlaceholder) at path is no
+// conflict.
 func checkNoConflict(path string) error {
 	for _, suffix := range []string{"", "-wal", "-journal"} {
 		st, err := os.Lstat(path + suffix)
@@ -232,7 +244,8 @@ func setNewOwner(f *os.File, path string, o CreateOptions) error {
 	return errors.Join(err, setOwner(f, o.FileMode, o.FileGroup))
 }
 
-// build calls fill to write f, verifies the checksum, sets the ownership for its final path, and syncs f.
+// build writes a new replica's content to f with the fill callback and verifies the database checksum. It then
+// sets the file's owner and mode and syncs the file.
 func build(ctx context.Context, f *os.File, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (*walstream.Header, *pagesum.Table, error) {
@@ -318,7 +331,8 @@ func recordNew(name string, pos walstream.Position, table *pagesum.Table, stateP
 	return s.record(state{position: pos, clean: true, file: id})
 }
 
-// identify returns the identity of the named file.
+// identify returns the values that distinguish the named file from a replacement, such as its device and inode
+// numbers.
 func identify(name string) (sqlitedb.Identity, error) {
 	f, err := os.Open(name)
 	if err != nil {

@@ -11,33 +11,38 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// EmergencyFence fences a database without a Replica. The guard uses it when the node can no longer fence
-// the database itself. It knows nothing about logs or positions, and is not safe for concurrent use.
+// EmergencyFence makes a database read-only for all SQLite clients without using a [Replica]. The guard, a
+// watchdog process beside the node, uses it when the node has crashed or hangs. An EmergencyFence knows nothing
+// about logs or positions, and is not safe for concurrent use.
 //
 //	Open ─▶ TryHold, Hold ─▶ Fence ─▶ Close
 //	            └─ Release
 //
-// Writers are blocked from the moment the write lock is acquired, so the slow work is done before or after
-// that step. Once the database is open, blocking or unblocking writers takes a single system call.
+// TryHold and Hold block writers by acquiring the write lock. The slow work happens before that step, in Open,
+// or after it, in Fence. Once the database is open, blocking or unblocking writers takes a single system call.
 type EmergencyFence struct {
-	path     string
-	db       *sqlitedb.DB // nil if not open
-	w        *sqlitefile.Writer
-	lockHeld bool // true while the write lock taken by TryHold or Hold is held, until w takes it over
+	path string
+	db   *sqlitedb.DB // nil if not open
+	w    *sqlitefile.Writer
+	// lockHeld is true while TryHold or Hold has the write lock. It becomes false when the lock is released, or
+	// when Fence passes the lock to the WAL writer.
+	lockHeld bool
 
-	// former holds the -shm files of earlier databases at path, which have been replaced. Other processes may
-	// still write to those databases, so Fence must lock them out too.
-	former  []*os.File
-	lockout *sqlitedb.Lockout // keeps writers out if SQLite cannot open the file at the path; otherwise nil
+	// former holds the -shm files of databases that were at this path before being replaced. Other processes
+	// may still write to those databases, so Fence must lock those processes out too.
+	former []*os.File
+	// lockout keeps writers out of a database file that Fence could not open, for example because the file is
+	// damaged. It is nil until Fence meets such a file.
+	lockout *sqlitedb.Lockout
 }
 
 // NewEmergencyFence returns an EmergencyFence for path without opening anything. The calling process must
 // not have the database open.
 func NewEmergencyFence(path string) *EmergencyFence { return &EmergencyFence{path: path} }
 
-// Open prepares for fencing by opening the database, or reopening it if the file has been replaced. It
-// changes nothing and blocks no client, except that the database can no longer leave WAL mode or have its
-// WAL deleted.
+// Open opens the database in advance, so that writers can later be blocked quickly. It reopens the database if
+// the file has been replaced. Open does not change the content, and clients can still read and write. While the
+// database is open, clients cannot take it out of WAL mode, and SQLite does not delete its WAL.
 func (e *EmergencyFence) Open(ctx context.Context) error {
 	if err := e.open(ctx); err != nil {
 		return fmt.Errorf("prepare to fence %s: %w", e.path, err)
@@ -81,7 +86,7 @@ func (e *EmergencyFence) Hold(ctx context.Context) error {
 	return nil
 }
 
-// Release releases the write lock, if it is held.
+// Release releases the write lock that TryHold or Hold acquired, unless Fence has taken the lock over.
 func (e *EmergencyFence) Release() error {
 	if !e.lockHeld {
 		return nil
@@ -93,15 +98,17 @@ func (e *EmergencyFence) Release() error {
 	return nil
 }
 
-// Fence durably writes the fence mark to page 1. Unless it already holds the write lock, it waits for an
-// open write transaction until ctx is done. On success it releases the lock. The database stays open, which
-// prevents the last client from deleting the WAL on close. Connections to files that were removed or
-// replaced since Open are locked out as well.
+// Fence makes the database read-only for all SQLite clients by durably committing a read-only flag to page 1.
+// Fence first acquires the write lock if necessary, waiting for an open write transaction until ctx is done. On
+// success the lock is released. The database stays open, which prevents the last client from deleting the WAL
+// on close. Connections to files that were removed or replaced since Open are locked out as well.
 //
-// If the mark cannot be committed, Fence returns an error but still keeps writers out until Close, and may
-// be retried. On a full disk it keeps the write lock. If the files are too damaged to accept a commit, it
-// revokes their wal-index, and the error wraps [sqlitefile.ErrRevoked]. If the file is missing, the error
-// wraps a [*sqlitedb.Refusal].
+// Fence may be retried after an error. The effect of an error depends on its cause:
+//
+//   - If the disk is full, Fence keeps the write lock, which blocks writers until Close.
+//   - If the files are too damaged to accept a commit, Fence keeps writers out until Close by making the
+//     wal-index unusable. The error wraps [sqlitefile.ErrRevoked].
+//   - If the file is missing, the error wraps a [*sqlitedb.Refusal].
 func (e *EmergencyFence) Fence(ctx context.Context) error {
 	if err := e.fence(ctx); err != nil {
 		return fmt.Errorf("fence %s: %w", e.path, err)
@@ -110,8 +117,9 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 }
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
-	// The file at the path was replaced. Lock out the old file's clients now, because e.open will close that
-	// file and release its write lock.
+	// The database file was replaced, but its clients can still write to the old file. Lock them out before
+	// reopening the path. Reopening releases any write lock held on the old file, which would let those clients
+	// commit.
 	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
@@ -147,9 +155,9 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 	return e.revoke(ctx, err)
 }
 
-// revoke locks clients out by revoking the wal-index of the open database. cause is the error that
-// prevented committing the fence mark. On success revoke releases the write lock, which the node needs to
-// repair the database.
+// revoke locks clients out of the open database by making its wal-index unusable. It is the fallback when the
+// read-only flag cannot be committed to page 1; the cause argument is the error from that attempt. On success
+// revoke releases the write lock, which the node needs to repair the database.
 func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
 	if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 		return errors.Join(cause, err)
@@ -199,19 +207,21 @@ func sameFile(a, b *os.File) bool {
 	return errA == nil && errB == nil && os.SameFile(sa, sb)
 }
 
-// lockOut keeps writers out of a file that could not be opened as a database. cause is the error from that
-// attempt. If the lockout succeeds, the returned error wraps cause and [sqlitefile.ErrRevoked]. A
-// placeholder is already read-only, so lockOut returns nil for one.
+// lockOut keeps writers out of a file that could not be opened as a database. The cause argument is the error
+// from that attempt. If the lockout succeeds, the returned error wraps that error and [sqlitefile.ErrRevoked].
+// There are two exceptions:
 //
-// lockOut does nothing and returns cause if the file is missing, not regular or exclusively locked, or if
-// cause is not a [*sqlitedb.Refusal].
+//   - The file is the empty stand-in for a future replica (see [CreatePlaceholder]). It is already read-only,
+//     so lockOut returns nil.
+//   - The file is missing, not regular or exclusively locked, or the error is not a [*sqlitedb.Refusal].
+//     lockOut does nothing and returns the error unchanged.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
 		return cause
 	}
 	if IsPlaceholder(e.path) {
-		return nil // the placeholder is read-only
+		return nil // the file is an empty stand-in for a future replica and is already read-only
 	}
 	if e.lockout == nil || !e.lockout.Effective() {
 		if err := e.endLockout(); err != nil {
@@ -253,8 +263,9 @@ func (e *EmergencyFence) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// retire closes a database whose file was replaced. It keeps the -shm file open in e.former, because
-// applications can still commit through that file even if it has been unlinked.
+// retire closes a database whose file was replaced. Applications that still use the old files can commit to
+// them, even if the files have been unlinked. retire therefore keeps the old -shm file open in e.former, so
+// that Fence can lock those applications out.
 func (e *EmergencyFence) retire() error {
 	shm, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", e.db.Shm().Fd()), os.O_RDWR, 0)
 	if err != nil {
@@ -264,8 +275,9 @@ func (e *EmergencyFence) retire() error {
 	return e.closeDB()
 }
 
-// acquire makes e.w take the write lock. A lock already held through Hold passes to it without a gap. If
-// the wal-index is torn, the lock is briefly released so that SQLite can recover the index.
+// acquire makes the WAL writer e.w take the write lock. If Hold or TryHold already acquired the lock, the
+// writer takes it over without releasing it. If the wal-index header is inconsistent, for example after a
+// writer crashed, acquire briefly releases the lock so that SQLite can rebuild the index.
 func (e *EmergencyFence) acquire(ctx context.Context) error {
 	for range 10 {
 		err := e.w.Acquire(ctx)

@@ -12,12 +12,13 @@ import (
 )
 
 // Fence makes this Replica the database's only writer. It acquires and keeps the write lock, waiting for an
-// open write transaction until ctx is done. It then durably writes the fence mark to page 1, which makes
-// SQLite treat the file as read-only. Fencing a fenced Replica only rechecks the files and the mark.
+// open write transaction until ctx is done. It then durably sets a flag in page 1 (the fence mark), which makes
+// SQLite treat the file as read-only. Calling Fence again only rechecks the files and the mark.
 //
-// Writers are kept out even if the mark cannot be committed. If the disk rejects the write (it is full),
-// Fence returns that error, keeps the lock, and can be retried. If the files are too damaged to accept a
-// commit, Fence acts like [Replica.Revoke] and returns an error that wraps [sqlitefile.ErrRevoked].
+// Once Fence has the lock, writers are kept out even if the mark cannot be committed. If the disk rejects the
+// write, for example because it is full, Fence returns that error, keeps the lock, and can be retried. If the
+// files are too damaged to accept a commit, Fence makes the wal-index unusable, as [Replica.Revoke] does. The
+// error then wraps [sqlitefile.ErrRevoked].
 func (r *Replica) Fence(ctx context.Context) error { return r.FenceHeld(ctx, nil) }
 
 // FenceHeld is like Fence for a caller that already holds the DB's write lock. The Replica takes over the
@@ -44,7 +45,8 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	if err != nil {
 		return r.revokeInsteadLocked(ctx, err)
 	}
-	// Writing the fence mark below matters most, so attempt it even if the two calls on the next line fail.
+	// Making the database read-only, which follows, matters most. Attempt it even if the two calls on the next
+	// line fail.
 	err = errors.Join(r.clearCleanFlagLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
@@ -54,12 +56,13 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	return err
 }
 
-// markDurablyLocked ensures that page 1 has the fence mark and that the mark survives a power loss.
+// markDurablyLocked ensures that page 1 has the flag that makes the database read-only, and that the flag
+// survives a power loss.
 func (r *Replica) markDurablyLocked() error {
 	before := r.apply.w.Header()
 	err := r.markLocked(sqlitefile.MarkFenced)
 	if err == nil && r.apply.marked && r.apply.w.Header() == before {
-		return nil // already marked and synced
+		return nil // page 1 already has the read-only flag, and the flag is on disk
 	}
 	err = errors.Join(err, r.apply.w.SyncWAL())
 	r.apply.marked = err == nil
@@ -73,8 +76,8 @@ func (r *Replica) clearCleanFlagLocked() error {
 		return nil
 	}
 	s := r.record.state.last
-	// Storing the file's identity also records the current boot ID. The next start uses it to distinguish a
-	// process crash from a reboot.
+	// The file's identity includes the kernel's boot ID. When the replica is next opened, the stored boot ID
+	// distinguishes a process crash from a reboot.
 	s.clean, s.file = false, r.c.DB.Identity()
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
@@ -86,13 +89,14 @@ func (r *Replica) clearCleanFlagLocked() error {
 	return nil
 }
 
-// acquireLocked acquires the write lock, or takes over held if it is not nil. If the wal-index is torn, it
-// lets SQLite recover it and retries.
+// acquireLocked acquires the write lock, or takes over the given lock if that is not nil. If a crashed writer
+// left the wal-index inconsistent, acquireLocked lets SQLite rebuild the index and retries.
 func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (err error) {
 	if r.apply.w.Held() {
 		return nil
 	}
-	if held == nil { // a failed Revoke may have left the lock in r.apply.lock
+	// The caller passed no lock. Reuse r.apply.lock, in which a failed Revoke may have left the write lock.
+	if held == nil {
 		held, r.apply.lock = r.apply.lock, nil
 	}
 	for range 10 {
@@ -105,10 +109,11 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 		if err = r.apply.w.Acquire(ctx); err == nil {
 			r.apply.lock = lock
 			r.fenced.Store(true)
-			nudge.Send(r.kick) // wake Run, which sleeps while the database is unfenced
+			nudge.Send(r.kick) // wake Run, which does not checkpoint without the write lock
 			return nil
 		}
-		// The failed Acquire has released the file lock, so held is no longer valid.
+		// The failed Acquire has released the file lock, so the next attempt must take a new lock instead of
+		// reusing the given one.
 		held = nil
 		if err = errors.Join(err, lock.Release()); !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
@@ -132,13 +137,14 @@ func (r *Replica) releaseLocked() error {
 	return err
 }
 
-// markLocked commits page 1 with its write version (byte 18) set to mark, unless it already has that value.
+// markLocked sets SQLite's write version (byte 18 of page 1) to the given value and commits the page. It does
+// nothing if the byte already has that value.
 func (r *Replica) markLocked(mark byte) error {
 	return writeMark(r.apply.w, r.bufferLocked(), mark)
 }
 
-// writeMark commits page 1 with its write version (byte 18) set to mark, unless it already has that value.
-// buf must be one page long.
+// writeMark sets SQLite's write version (byte 18 of page 1) to the given value and commits the page. It does
+// nothing if the byte already has that value. buf must be one page long.
 func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 	if err := w.ReadPage(1, buf); err != nil {
 		return err
@@ -170,17 +176,18 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 	return nil
 }
 
-// Unfence makes the database writable again: it removes the fence mark from page 1 and releases the write
-// lock. It returns the WAL location after the last applied frame, where capture resumes. Connections that saw
-// the mark stay read-only until they are reopened. If the mark cannot be removed, the database remains
+// Unfence makes the database writable again: it clears the read-only flag in page 1 and releases the write
+// lock. It returns the location of the end of the WAL, where the applications' commits will start. Connections
+// that saw the flag stay read-only until they are reopened. If the flag cannot be cleared, the database remains
 // fenced.
 //
-// The change is not durable on return. After a power loss the mark may be back, or earlier transactions may
-// be missing, but then all later writes are missing too, because SQLite's first fsync of the WAL covers both.
-// Only the state file is durable; it records that the file must be compared with the log.
+// Unfence does not sync the WAL, so a power loss can bring back the flag or lose applied transactions. Such a
+// loss never leaves a gap before an application's commit, because the fsync that makes the commit durable also
+// covers the earlier WAL frames. Unfence does update the state file durably, to record that the database must
+// be compared with the transaction log.
 //
-// Afterwards the Replica no longer knows the file's content. After the next Fence, even in a new process,
-// call Settle or Repair before Apply.
+// Afterwards the Replica no longer knows the file's content. After the next Fence, even in a new process, call
+// Settle or Repair before Apply.
 func (r *Replica) Unfence(ctx context.Context) (walstream.Place, error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -200,7 +207,8 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	if !r.apply.w.Held() {
 		return walstream.Place{}, ErrNotFenced
 	}
-	// Update the state file first, so that its position is never trusted for a file that applications write to.
+	// First record in the state file that applications may write to the database. The position stored there is
+	// then no longer trusted, even after a crash.
 	if err := r.expectWritersLocked(); err != nil {
 		return walstream.Place{}, err
 	}
@@ -214,9 +222,9 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	return place, r.releaseLocked()
 }
 
-// Retire zeroes page 1, so that open connections get a "not a database" error and reopen the path. Call it
-// before replacing the file, because they would otherwise read the old file forever. The replica must be
-// fenced, and is unusable afterwards.
+// Retire zeroes page 1, so that open connections get a "not a database" error and must reopen the path. Call
+// Retire before replacing the file, because those connections would otherwise read the old file forever. The
+// Replica must hold the write lock (see [Replica.Fence]), and is unusable afterwards.
 func (r *Replica) Retire() error {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -231,9 +239,10 @@ func (r *Replica) Retire() error {
 	return nil
 }
 
-// Fenced reports whether this Replica holds the write lock. It never blocks.
+// Fenced reports whether this Replica is keeping other writers out by holding the database's write lock, which
+// [Replica.Fence] acquires. It never blocks.
 func (r *Replica) Fenced() bool { return r.fenced.Load() }
 
-// Mark returns the write version (byte 18 of page 1) as of the latest commit by any process. It shows
-// whether the database is fenced.
+// Mark returns SQLite's write version (byte 18 of page 1) as of the latest commit by any process. A value above
+// 2 means that the database is fenced, that is, read-only for all SQLite clients.
 func (r *Replica) Mark() (byte, error) { return sqlitefile.CurrentMark(r.files) }
