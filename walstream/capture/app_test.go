@@ -30,9 +30,9 @@ type appSpec struct {
 
 // appResult is the report that an application prints when it exits.
 type appResult struct {
-	IDs        []int64 // IDs of the rows that it committed to the log table
+	IDs        []int64 // IDs of the rows that the application committed to the table named log
 	Checkpoint []string
-	Slowest    time.Duration // duration of its slowest explicit checkpoint
+	Slowest    time.Duration // duration of the application's slowest explicit checkpoint
 	Rate       float64       // transactions per second
 }
 
@@ -61,8 +61,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// startApp starts an application. The returned function waits for it to exit, first stopping it if s.Txns
-// is 0.
+// startApp starts a test application in a subprocess. The returned function waits for the application to exit
+// and returns its report. If s.Txns is 0, that function first tells the application to stop.
 func startApp(t testing.TB, s appSpec) (wait func() appResult) {
 	t.Helper()
 	text, err := json.Marshal(s)
@@ -187,8 +187,8 @@ func (a *app) step(n int) error {
 	return nil
 }
 
-// commit runs statements in one transaction together with a row in table log,
-// whose ID is remembered once the commit has succeeded.
+// commit runs the statements in one transaction, which also inserts a row into the table named log. If the
+// commit succeeds, the ID of that row is added to the application's report.
 func (a *app) commit(statements ...string) error {
 	tx, err := a.db.Begin()
 	if err != nil {
@@ -208,8 +208,8 @@ func (a *app) commit(statements ...string) error {
 	return nil
 }
 
-// mixed runs one random operation: an insert, update or delete, a rollback of spilled pages, a schema
-// change, or a vacuum.
+// mixed runs one random operation: an insert, update, delete, schema change or vacuum, or a large write that is
+// rolled back.
 func (a *app) mixed(n int) error {
 	switch k := a.rnd.Intn(100); {
 	case k < 40:

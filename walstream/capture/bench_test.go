@@ -64,7 +64,7 @@ func BenchmarkLag(b *testing.B) {
 				w.oracle.mu.Lock()
 				changed := w.oracle.changed
 				w.oracle.mu.Unlock()
-				time.Sleep(5 * time.Millisecond) // let capture go idle first
+				time.Sleep(5 * time.Millisecond) // let capture finish with the previous commit first
 				if err := c.Exec("insert into t(v) values(1)"); err != nil {
 					b.Fatal(err)
 				}

@@ -12,8 +12,8 @@ import (
 // long reports whether LSNODE_LONG enables the long tests.
 func long() bool { return os.Getenv("LSNODE_LONG") != "" }
 
-// scale returns the size of a workload: the argument full if LSNODE_LONG is set, half of normal with
-// -short, and otherwise normal.
+// scale chooses the size of a workload. It returns the second argument if LSNODE_LONG is set. Otherwise it
+// returns the first argument, halved with -short.
 func scale(normal, full int) int {
 	switch {
 	case long():
@@ -85,8 +85,8 @@ func TestApplicationCheckpoints(t *testing.T) {
 	t.Logf("slowest checkpoint %v, %.0f/s, %+v", r.Slowest, r.Rate, w.c.Stats())
 }
 
-// With several writers at full speed that never checkpoint, no commit is missed and the WAL still restarts
-// regularly.
+// With several writers at full speed that never checkpoint, capture misses no commit and makes the WAL restart
+// repeatedly.
 func TestSaturated(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.ForceFrames = 2000 })

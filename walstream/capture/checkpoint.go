@@ -17,10 +17,11 @@ const (
 	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
 	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
 	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	// after blocking writers for a duration d, wait holdShare*d before blocking them again
+	// holdShare limits how much of the time writers are blocked. After a forced WAL restart has blocked them
+	// for a duration d, the next one waits holdShare*d.
 	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
-	minForceBackoff = 100 * time.Millisecond // initial delay after a failed forced restart
+	minForceBackoff = 100 * time.Millisecond // initial delay after a forced WAL restart fails
 	maxForceBackoff = 10 * time.Second
 	nextPass        = 10 * time.Millisecond // delay between checkpoints that have little to copy
 	retryStuck      = time.Second           // delay after a checkpoint that could not copy anything, usually because of readers
@@ -57,9 +58,10 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due reports whether a checkpoint should start. The WAL must have at least threshold frames, some of them
-// uncopied, and no checkpoint may be running. If fewer than threshold frames are uncopied, or readers blocked
-// the last checkpoint, a delay must also have passed since that checkpoint.
+// due reports whether a checkpoint should start, given the number of WAL frames already copied to the database
+// file. It returns false if a checkpoint is running, or if the WAL is shorter than the threshold or fully
+// copied. Normally a checkpoint is due as soon as the frames left to copy reach the threshold. If fewer are
+// left, or if readers blocked the last checkpoint, the next one is due only after a pause.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -77,8 +79,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	return h.MaxFrame-copied >= threshold && pause == nextPass || time.Since(k.last.at) > pause
 }
 
-// passes runs up to maxPasses checkpoints. It stops early on an error, if no uncopied frames remain or
-// their number stops falling, if another checkpoint is running, or if ctx is done.
+// passes runs up to maxPasses checkpoints in a row. It stops once the number of WAL frames left to copy reaches
+// zero or stops falling. It also stops on an error, if a checkpoint cannot run, or if ctx is done.
 func (k *checkpointer) passes(ctx context.Context) error {
 	last := uint32(0)
 	for range maxPasses {
@@ -91,8 +93,9 @@ func (k *checkpointer) passes(ctx context.Context) error {
 	return nil
 }
 
-// pass runs one checkpoint and returns the number of frames that remain uncopied. busy reports that another
-// checkpoint was running.
+// pass runs one checkpoint and returns the number of WAL frames still to be copied to the database file. The
+// busy result is true if the checkpoint could not run, because another one was running or the wal-index needs
+// recovery.
 func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	before := k.db.Index().Backfill()
 	ran, err := k.db.Checkpoint(sqlitefile.AllFrames)
@@ -106,10 +109,12 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
-// copyAll tries to checkpoint the whole WAL and returns the number of frames that remain uncopied. Writers
-// must be blocked, so that the application starts no further checkpoints. If another checkpoint is running,
-// copyAll polls for up to longestHold. It does not queue for the checkpoint lock, because holding that lock
-// even briefly would make an application's checkpoint fail.
+// copyAll tries to checkpoint the whole WAL and returns the number of frames still to be copied. The caller
+// must block writers, so that no new commit triggers an automatic checkpoint.
+//
+// If another checkpoint is running, copyAll polls for up to longestHold. It does not queue for the checkpoint
+// lock. It would then take the lock even with nothing left to copy, which could make an application's
+// checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
@@ -119,7 +124,7 @@ func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	}
 }
 
-// backoff schedules forced restarts, with an exponential delay after failures.
+// backoff schedules the next attempt to force a WAL restart. The delay grows exponentially after failures.
 type backoff struct {
 	next  time.Time
 	pause time.Duration
@@ -137,8 +142,9 @@ func (b *backoff) failed() {
 	b.next = time.Now().Add(b.pause)
 }
 
-// shortenLocked starts a background checkpoint or forces a WAL restart, or both, if the WAL described by h is
-// too long. It does nothing if Config.NoCheckpoint is set.
+// shortenLocked keeps the WAL described by h from growing too long. If necessary, it starts a background
+// checkpoint, or briefly blocks writers so that the WAL can restart. It does nothing if Config.NoCheckpoint is
+// set.
 func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t *filewatch.Target) error {
 	if c.cfg.NoCheckpoint {
 		return nil
@@ -147,15 +153,15 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// Force a restart only if the WAL is long and mostly checkpointed, and the backoff has expired. If many
-	// frames are uncopied, a checkpoint must run first. If they stay uncopied, another process's reader is the
-	// cause, and blocking writers would not help.
+	// Forcing the WAL to restart blocks writers, so do it only if the WAL is long and mostly checkpointed, and
+	// the backoff has expired. If many frames are not checkpointed yet, a background checkpoint must copy them
+	// first. If a reader prevents that, blocking writers would not help.
 	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
 		return nil
 	}
 	if c.forcedSalt == h.Salt {
-		// The WAL has the same salt as at the last forced restart, so it did not restart. Most likely a reader
-		// was still using the WAL when the next writer arrived.
+		// The last attempt to force a WAL restart had no effect: a restart changes the WAL's salt, and the salt
+		// is still the same. Most likely a reader was still using the WAL when the next writer arrived.
 		c.forcedSalt = sqlitefile.Salt{}
 		c.forceBackoff.failed()
 		return nil
@@ -167,9 +173,9 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	return c.forceRestartLocked(ctx)
 }
 
-// forceRestartLocked briefly blocks writers to checkpoint the whole WAL, so that it can restart. Most
-// frames were copied earlier, so only the last few are copied and synced while writers wait. New commits
-// are buffered in memory and shipped after writers are unblocked, because the Sink may block.
+// forceRestartLocked briefly blocks writers to checkpoint the whole WAL, so that the WAL can restart. Usually
+// most frames are already checkpointed, so only the last few are copied and synced while writers wait. New
+// commits are buffered in memory and shipped after writers are unblocked, because the Sink may block.
 func (c *Capture) forceRestartLocked(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, holdWait)
 	defer cancel()
@@ -208,8 +214,9 @@ const (
 	sizeCheckPolls = 5
 )
 
-// shrinkWALLocked reclaims the space of a -wal file that a large transaction has inflated. SQLite does so
-// when the last connection closes, which never happens while lsnode has the database open.
+// shrinkWALLocked tries to truncate a -wal file that a large transaction has inflated, once most of the file is
+// unused. SQLite reclaims that space when the last connection closes, which never happens while lsnode has the
+// database open.
 func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if time.Since(c.lastSizeCheck) < sizeCheckPolls*c.cfg.Poll || c.cfg.NoCheckpoint ||
 		sqlitefile.FrameOffset(h.MaxFrame+1, c.db.PageSize()) > maxIdleWALBytes/2 {
@@ -226,8 +233,9 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader)
 	return c.forceRestartLocked(ctx)
 }
 
-// truncateWAL restarts and truncates the WAL if its file is too large. Writers must be blocked, and all
-// frames must be checkpointed.
+// truncateWAL tries to restart the WAL and truncate its file, if the file is too large. It does not wait for
+// readers, and leaves a WAL without frames alone. The caller must hold the write lock, which truncateWAL may
+// release. All frames must be checkpointed.
 func (c *Capture) truncateWAL(ctx context.Context) error {
 	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err
@@ -246,9 +254,10 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 	return errors.Join(err, w.Release())
 }
 
-// restartLocked reads the remaining commits into memory, checkpoints them, and switches to read lock 0, so
-// that the next writer restarts the WAL. It reports whether these steps succeeded, and then also truncates an
-// oversized -wal file. The caller blocks writers, so the WAL cannot restart in between.
+// restartLocked prepares the WAL so that the next writer restarts it, and reports whether that succeeded. It
+// reads the uncaptured commits into memory, checkpoints the whole WAL, and switches to read lock 0, which
+// permits a restart. It then tries to truncate an oversized -wal file. The caller must block writers, so that
+// the WAL cannot change between these steps.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return false, err
@@ -267,8 +276,9 @@ func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	return allowed, err
 }
 
-// readPendingLocked reads the uncaptured commits into memory as c.pending. It returns false if they do not
-// fit or the wal-index is torn. Writers must be blocked, and no batch may be pending.
+// readPendingLocked reads the uncaptured commits into memory and stores them in c.pending, to be shipped later.
+// It returns false if they exceed Config.MemoryBytes or the wal-index header is torn. Writers must be blocked,
+// and c.pending must be nil.
 func (c *Capture) readPendingLocked(ctx context.Context) (bool, error) {
 	if _, ok := c.db.Index().Header(); !ok {
 		return false, nil // the wal-index header is torn, and SQLite cannot recover it while we hold the write lock

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A checkpoint is due immediately if enough frames have accumulated. It is delayed if there are only a few,
-// or if readers blocked the previous one.
+// A checkpoint is due immediately if enough WAL frames are waiting to be checkpointed. It is delayed if only a
+// few are waiting, or if readers blocked the previous checkpoint.
 func TestCheckpointDue(t *testing.T) {
 	const threshold, hour = 100, time.Hour
 	salt := sqlitefile.Salt{1, 2}
@@ -30,7 +30,8 @@ func TestCheckpointDue(t *testing.T) {
 		k := new(checkpointer)
 		k.last.at, k.last.salt, k.last.copied, k.last.stuck = time.Now().Add(-c.ago), salt, c.copied, c.stuck
 		if c.ago == 0 {
-			// a future time keeps the last checkpoint recent, however slowly the test runs
+			// Date the last checkpoint in the future, so that the delay after it cannot expire even if the test
+			// runs slowly.
 			k.last.at = time.Now().Add(hour)
 		}
 		if got := k.due(sqlitefile.IndexHeader{MaxFrame: c.frames, Salt: salt}, c.copied, threshold); got != c.want {

@@ -15,9 +15,9 @@ import (
 
 // Sink receives captured transactions in order, one call at a time.
 type Sink interface {
-	// Ship accepts one transaction. If it blocks, capture waits and the WAL grows. The transaction and its
+	// Ship accepts one transaction. If Ship blocks, capture waits and the WAL grows. The transaction and its
 	// pages are valid until Ship returns, and Pages may be iterated several times. If Ship returns an error,
-	// capture does not advance, and later ships the same commits again, possibly together with newer ones.
+	// the position does not advance. A retry ships the same commits again, possibly together with newer ones.
 	Ship(ctx context.Context, t *walstream.Txn) error
 }
 
@@ -29,7 +29,8 @@ type Config struct {
 	Name string
 	// Epoch is the primary's current epoch, which the Post position of every shipped transaction carries.
 	Epoch walstream.Epoch
-	// Start is the position at the end of the node's log, or zero if nothing has been captured yet.
+	// Start is the position of the last transaction in this node's transaction log, or zero if that log is
+	// empty.
 	Start walstream.Position
 	// Place is the WAL location that corresponds to Start, or zero if it is unknown.
 	Place walstream.Place
@@ -40,15 +41,16 @@ type Config struct {
 	Sink Sink
 	// Watcher wakes the Capture when the files change. If it is nil, Run creates its own.
 	Watcher *filewatch.Watcher
-	// Later, if set, receives the time until an idle database's next poll and returns the time to wait. It may
-	// extend the wait so that many databases are polled together.
+	// Later, if set, adjusts the delay before the next poll of an idle database. It receives the planned delay
+	// and returns the one to use. It may extend the delay so that many databases are polled together.
 	Later func(time.Duration) time.Duration
 	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Interval is the time between two polls under load. It is quadrupled while the application commits at
-	// full speed. The default is 500 µs.
+	// Interval is the time between two polls of the WAL while commits arrive in rapid succession. It is
+	// quadrupled while the application commits at full speed. The default is 500 µs.
 	Interval time.Duration
-	// Poll is how often the database is checked in the absence of notifications. The default is 1 s.
+	// Poll is how often the database is checked if no file notification arrives. An idle database is checked
+	// less often (see RestAfter). The default is 1 s.
 	Poll time.Duration
 	// RestAfter is how long the database must be inactive before capture treats it as idle. Capture then frees
 	// its buffers and the descriptor used for checkpoints, and lengthens the poll interval to 60 times Poll.
@@ -61,7 +63,7 @@ type Config struct {
 	// is 600, so that capture acts before SQLite's automatic checkpoint at 1,000 frames, which runs in the
 	// application.
 	CheckpointFrames uint32
-	// ForceFrames is the WAL length in frames at which capture briefly blocks writers so that the WAL can
+	// ForceFrames is the WAL length in frames from which capture may briefly block writers so that the WAL can
 	// restart. The default is 900.
 	ForceFrames uint32
 	// NoCheckpoint disables capture's checkpoints and forced restarts, leaving the length of the WAL to the
@@ -99,34 +101,35 @@ func (c Config) validate() error {
 
 // Errors that callers can test for with errors.Is.
 var (
-	// ErrDiscontinuous means that capture cannot prove that the WAL continues from the last captured location.
-	// This package reports it as a [*Discontinuity].
+	// ErrDiscontinuous means that commits may have been missed: capture cannot prove that the WAL continues
+	// from the last captured frame. This package reports it as a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
-	// ErrFenced means that page 1 marks the database as read-only. A primary never sets that mark while it
-	// captures, so the database was fenced earlier or by another process.
+	// ErrFenced means that the database header in page 1 marks the database as read-only. A primary never sets
+	// that mark while it captures, so the mark was set before capture started or by another process.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.
 	ErrPageSize = errors.New("the page size of the database has changed")
-	// ErrReplaced means that the database, -wal or -shm file was replaced or removed, or that the WAL is
-	// unusable because it does not match the wal-index or the index was revoked. If the database file is
-	// missing, the error also wraps fs.ErrNotExist. Close the DB and reopen it.
+	// ErrReplaced means that the database, -wal or -shm file was replaced or removed. It is also used if the
+	// WAL does not match the wal-index, or if [sqlitefile.RevokeIndex] has disabled the wal-index. If the
+	// database file is missing, the error also wraps fs.ErrNotExist. Close the DB and reopen it.
 	ErrReplaced = errors.New("the database file was replaced")
-	// ErrRewritten means that the database file was changed other than through SQLite's WAL. The error is a
-	// [*Rewritten]. Either call [Capture.Ignore] to continue despite the damaged pages, or reopen the DB
-	// (because SQLite takes the database size from the wal-index) and call [Capture.Rebase] to capture the
-	// differences.
+	// ErrRewritten means that the database file was changed other than through SQLite's WAL. This package
+	// reports it as a [*Rewritten]. To continue despite the damaged pages, call [Capture.Ignore]. To capture
+	// the changes instead, reopen the DB and call [Capture.Rebase]. Reopening is necessary because SQLite takes
+	// the database size from the wal-index.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
 	// ErrNotResumed means that Resume or Rebase must succeed first. It is also returned after Close.
 	ErrNotResumed = errors.New("capture has no WAL offset yet")
 )
 
-// Discontinuity explains why the WAL cannot be shown to continue the captured data. It wraps
-// [ErrDiscontinuous].
+// Discontinuity is the error that explains why capture cannot prove that the WAL continues from the last
+// captured frame. It wraps [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile reports that the database is still the same file and that the host has not rebooted. The file
-	// then contains everything captured earlier, and any difference is newer.
+	// SameFile reports that the database file has the same device and inode as at the last captured commit, and
+	// that the host has not rebooted. Unless the file was overwritten in place, the database then contains all
+	// captured commits, and possibly newer ones.
 	SameFile bool
 }
 

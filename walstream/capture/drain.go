@@ -11,10 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Drain blocks writers, ships the remaining commits, and returns the write lock. Position is the last
-// commit for as long as the lock is held. The caller must release the lock or pass it on to fence the
-// database. Drain waits for an open write transaction until ctx is done. On error it does not hold the
-// write lock.
+// Drain blocks writers, ships the remaining commits, and returns the write lock. While that lock is held,
+// [Capture.Position] returns the position of the database's last commit. The caller must release the lock, or
+// hand it to the code that makes the database read-only. Drain waits for an open write transaction until ctx is
+// done. On error it does not hold the write lock.
 func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) {
 	defer func() {
 		if err != nil {
@@ -44,9 +44,9 @@ func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) 
 	return lock, nil
 }
 
-// Snapshot opens a snapshot at a transaction boundary and returns it with its position and a copy of the
-// checksum table. The Sink has accepted everything up to that position, and capture continues. The caller
-// must close the snapshot, which can keep the WAL from restarting while it is open.
+// Snapshot opens a snapshot of the database and returns it with its position and a copy of its page checksums.
+// The Sink has accepted everything up to that position, and capture continues. The caller must close the
+// snapshot, which can keep the WAL from restarting while it is open.
 func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 	fail := func(err error) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 		return nil, walstream.Position{}, nil, fmt.Errorf("snapshot %s: %w", c.cfg.Name, err)
@@ -56,7 +56,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.release()
 	for {
-		// Ship what is committed so far, so that the commits read while writers are blocked fit in memory.
+		// Ship what is committed so far. The rest is buffered while writers are blocked, and must fit in
+		// memory.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -127,8 +128,9 @@ func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, 
 }
 
 // Flush ships everything committed before the call and returns the resulting position. It waits for writers
-// only to recover a torn wal-index, or to add checksums that SQLite left out of committed frames. Without
-// those checksums, a power loss would remove the commits from the file.
+// only to recover a torn wal-index, or to add checksums that some SQLite versions omit from committed WAL
+// frames. Without those checksums, SQLite would discard the commits when it recovers the WAL after a power
+// loss.
 func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	if err := c.acquire(ctx); err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)
@@ -149,7 +151,8 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	return c.Position(), nil
 }
 
-// waitAndResealLocked waits for the write lock and then adds the missing checksums to WAL frames.
+// waitAndResealLocked waits for the write lock and then adds the checksums that SQLite omitted from committed
+// WAL frames.
 func (c *Capture) waitAndResealLocked(ctx context.Context) error {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {

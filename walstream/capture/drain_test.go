@@ -33,7 +33,7 @@ func TestDrain(t *testing.T) {
 	w.finish(wait().IDs)
 }
 
-// Drain gives up when an application keeps its transaction open.
+// Drain returns the context's error if a write transaction stays open past the deadline.
 func TestDrainGivesUp(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -1,5 +1,5 @@
 package capture
 
-// Sample compares a sample of pages with the checksum table, as Resume does. It is exported so that tests
-// can pass an outdated wal-index header.
+// Sample compares some pages of the database file with their expected checksums, as Resume does. It is exported
+// so that tests can pass an outdated wal-index header.
 var Sample = (*Capture).sampleLocked

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// A fence mark written by another process stops capture, and the commits read together with it are not
-// shipped.
+// Run stops with ErrFenced if another process marks the database read-only in its header. An earlier commit
+// that capture finds in the same read of the WAL is not shipped.
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -33,7 +33,8 @@ func TestFenced(t *testing.T) {
 	if !errors.Is(err, capture.ErrFenced) || w.oracle.position() != before {
 		t.Fatalf("Run: %v; at %s, was %s", err, w.oracle.position(), before)
 	}
-	// Uncaptured counts the commit before the fence, but not the fence itself.
+	// The WAL has two uncaptured commits: the insert, and the commit that marked the database read-only. The
+	// Uncaptured function must count only the insert.
 	check := func(want int) {
 		t.Helper()
 		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table)
@@ -57,8 +58,9 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// The commit that removes the fence mark is not counted by Uncaptured, even after a checkpoint has copied its
-// page into the database file. A later commit by an application is counted, even if it changes only page 1.
+// The count of uncaptured commits excludes lsnode's own commit that clears the read-only flag in page 1. This
+// holds even after a checkpoint has copied that page into the database file. A later commit by an application
+// is counted, even if it changes only page 1.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })
@@ -119,7 +121,8 @@ func liftedMarkCopied(t *testing.T, want int) {
 	}
 }
 
-// writeMark commits page 1 with its write version (byte 18) set to mark, as fencing and unfencing do.
+// writeMark commits page 1 with the given write version (byte 18). lsnode changes that byte to make a database
+// read-only or writable.
 func writeMark(t *testing.T, w *fixture, mark byte) {
 	t.Helper()
 	var page []byte

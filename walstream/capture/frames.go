@@ -12,8 +12,8 @@ import (
 // framesBytes is the maximum size of one read from the WAL.
 const framesBytes = 256 << 10
 
-// frames is a read-ahead buffer for WAL frames. A system call costs more than copying frames that turn out
-// not to be needed. The buffered frames are valid only while the WAL cannot restart.
+// frames is a read-ahead buffer for WAL frames. Reading a few frames too many costs less than an extra system
+// call. The buffered frames are valid only while the WAL cannot restart.
 type frames struct {
 	db    *sqlitedb.DB
 	buf   []byte
@@ -24,11 +24,12 @@ type frames struct {
 // reset empties the buffer.
 func (f *frames) reset() { f.first, f.count = 0, 0 }
 
-// has reports whether frame no is buffered.
+// has reports whether the frame with the given number is buffered.
 func (f *frames) has(no uint32) bool { return f.first != 0 && no >= f.first && no-f.first < f.count }
 
-// get returns the frame numbered no: its header followed by its page. The result is valid until the next
-// call. If the frame is not buffered, get also reads ahead, at most up to the frame numbered last.
+// get returns the WAL frame with the given number: its header followed by its page. The result is valid until
+// the next call. If the frame is not buffered, get also reads ahead, but not beyond the frame that the second
+// argument names.
 func (f *frames) get(no, last uint32) ([]byte, error) {
 	size := sqlitefile.FrameHeaderSize + int(f.db.PageSize())
 	if !f.has(no) {

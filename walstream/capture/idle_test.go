@@ -37,8 +37,8 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	}
 }
 
-// An idle database has no SQLite connection, but its WAL is still pinned. New commits stay in the WAL until
-// they are captured, however often other processes checkpoint.
+// An idle Capture has no SQLite connection open, but it still protects the WAL with a read lock. New commits
+// stay in the WAL until they are captured, however often other processes checkpoint.
 func TestRest(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	block, unblock := w.sinkBlocker()
@@ -49,7 +49,8 @@ func TestRest(t *testing.T) {
 	eventually(t, "only the three files are open", rested)
 
 	block()
-	// The first insert restarts the WAL. The checkpoints must then copy nothing, because the Sink is blocked.
+	// The first insert restarts the WAL. Capture then gets stuck in the blocked Sink and keeps holding read
+	// lock 0. That lock must prevent the checkpoints from copying any frame.
 	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(passive)", "insert into log values(3)")
 	shell(t, w.path, "pragma wal_checkpoint(passive)", "insert into log values(4)", "pragma wal_checkpoint(passive)")
 	if h, ok := w.db.Index().Header(); !ok || h.MaxFrame == 0 || w.db.Index().Backfill() != 0 {

@@ -4,15 +4,19 @@ import "time"
 
 const (
 	largeCommit = 100 // commits count as large if they average at least this many pages
-	// WAL length in frames at which the application may checkpoint even during a bulk load
+	// loadFrames is the WAL length in frames at which capture stops suppressing the application's checkpoints.
+	// Below this length, capture holds the checkpoint lock during a bulk load, so that the application's
+	// commits do not wait for checkpoints.
 	loadFrames = 4000
 	loadPause  = 50 * time.Millisecond // time without commits that ends a bulk load
 )
 
 // bulkLoad detects a run of consecutive large transactions.
 type bulkLoad struct {
-	large     int       // number of consecutive shipped transactions whose commits were large
-	idleSince time.Time // when polls began to find nothing; zero if the last poll found work
+	// large counts the consecutive shipped batches of commits that averaged at least largeCommit pages per
+	// commit.
+	large     int
+	idleSince time.Time // when polls of the WAL began to find nothing new; zero if the last poll found work
 }
 
 // noteCapture records the size of a shipped transaction.
@@ -26,7 +30,7 @@ func (l *bulkLoad) noteCapture(commits, pages int) {
 	}
 }
 
-// notePoll records whether a poll was idle.
+// notePoll records whether a poll of the WAL found nothing to do.
 func (l *bulkLoad) notePoll(idle bool) {
 	switch {
 	case !idle:
@@ -41,9 +45,10 @@ func (l *bulkLoad) paused() bool { return !l.idleSince.IsZero() && time.Since(l.
 // active reports whether a bulk load is in progress.
 func (l *bulkLoad) active() bool { return l.large > 1 && !l.paused() }
 
-// holdCheckpointsLocked holds the checkpoint lock during a bulk load and releases it otherwise. Without
-// this, the application would checkpoint after each large commit and wait for two fsyncs each time. frames
-// is the current length of the WAL.
+// holdCheckpointsLocked holds SQLite's checkpoint lock during a bulk load (a run of large commits). Otherwise
+// the application would checkpoint after each large commit and wait for two fsyncs each time. The lock is
+// released when the load ends or the WAL grows too long. The argument is the current length of the WAL in
+// frames.
 func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 	loads := c.load.active() && !c.cfg.NoCheckpoint && frames < loadFrames
 	switch {
@@ -51,8 +56,8 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	// Release the checkpoint lock at a later poll instead of waiting for our running checkpoint, which triggers
-	// a poll when it finishes.
+	// Our own checkpoint is running, and releasing the checkpoint lock would have to wait for it. Keep the lock
+	// for now. When that checkpoint finishes, it triggers a poll, which calls this function again.
 	case c.ckpt.running():
 		return nil
 	}

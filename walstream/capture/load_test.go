@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// During a bulk load, capture takes the checkpoint lock. Other processes can checkpoint again once the load
-// ends.
+// During a bulk load (a run of large commits), the Capture holds SQLite's checkpoint lock, so other processes
+// cannot checkpoint. They can checkpoint again once the load ends.
 func TestLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -40,7 +40,7 @@ func TestLoadOutlastsCapture(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Uncaptured succeeds while an application repeatedly truncates the WAL.
+// Counting the uncaptured commits does not fail while an application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -280,9 +280,9 @@ func (w *fixture) awaitCaptured() {
 	}
 }
 
-// finish waits for all commits to be shipped and stops the capture. It checks that the database rebuilt
-// from the shipped transactions matches the original byte for byte, and that the table named log holds
-// exactly ids.
+// finish waits for all commits to be shipped, stops the capture and closes the database. It checks that the
+// database rebuilt from the shipped transactions matches the original byte for byte. It also checks that the
+// rows of the SQL table "log" have exactly the given IDs.
 func (w *fixture) finish(ids []int64) {
 	w.t.Helper()
 	w.awaitCaptured()
@@ -295,8 +295,9 @@ func (w *fixture) finish(ids []int64) {
 	w.compare(ids)
 }
 
-// compare checks that the database rebuilt from the shipped transactions matches the original byte for
-// byte, and that the table named log holds exactly ids. This process must not have the database open.
+// compare checks that the database rebuilt from the shipped transactions matches the original byte for byte. It
+// also checks that the rows of the SQL table "log" have exactly the given IDs. This process must not have the
+// database open.
 func (w *fixture) compare(ids []int64) {
 	w.t.Helper()
 	shell(w.t, w.path, "pragma wal_checkpoint(truncate)")

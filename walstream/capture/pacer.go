@@ -18,23 +18,26 @@ const (
 	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// By default, SQLite checkpoints in the application once the WAL has 1,000 frames, which takes a few
-// milliseconds. If the WAL has at least longWAL frames, awaitCopied busy-waits up to longestCopy for such a
-// checkpoint to end, so that the WAL can restart before the next commit.
+// These constants limit busy-waiting for a checkpoint. By default, the application runs one as soon as the WAL
+// has 1,000 frames, and it takes a few milliseconds. Capture busy-waits for it to end, so that it can let the
+// WAL restart before the next commit. It does so only if the WAL has at least longWAL frames, and for at most
+// longestCopy.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond
 )
 
-// A database is under load if the last loadWindow polls that found commits were at most loadGap apart on
-// average. It is then polled without inotify, because each notification slows the application's commit.
+// These constants define when a database is under load. Capture remembers the last loadWindow polls that found
+// commits. If their average spacing is at most about loadGap, the database is under load. Capture then polls it
+// without inotify, because each notification slows the application's commit.
 const (
 	loadGap    = 1500 * time.Microsecond
 	loadWindow = 8
 )
 
-// An application whose commits are less than fullSpeed apart is considered CPU-bound. The poll interval is
-// then multiplied by fullSpeedFactor to leave the application more CPU time.
+// These constants slow down polling while the application commits as fast as it can. If the average time
+// between commits is below the duration fullSpeed, the application is considered CPU-bound. The poll interval
+// is then multiplied by fullSpeedFactor to leave the application more CPU time.
 const (
 	fullSpeed       = 100 * time.Microsecond
 	fullSpeedFactor = 4
@@ -88,8 +91,8 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
-// arm re-enables inotify notifications for t's files, at most once per p.interval. It does nothing under
-// load, when capture relies on polling alone.
+// arm re-enables inotify notifications for t's files, at most once per poll interval. It does nothing while
+// commits arrive in rapid succession, because capture then relies on polling alone.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {

@@ -19,7 +19,8 @@ func newWriter(w *fixture) *sqlitefile.Writer {
 	})
 }
 
-// commitSizes commits the unchanged page 1 once for each of the given database sizes.
+// commitSizes shrinks or grows the database to each of the given page counts in turn, with one commit per size.
+// Each commit contains only an unchanged copy of page 1.
 func commitSizes(t *testing.T, w *fixture, sizes ...uint32) {
 	t.Helper()
 	s, err := w.db.Snapshot(t.Context(), false)
@@ -47,8 +48,9 @@ func commitSizes(t *testing.T, w *fixture, sizes ...uint32) {
 	}
 }
 
-// The database shrinks and grows again between two captures, without new frames for the regained pages.
-// Capture must ship those pages as SQLite would read them: from older frames, from the file, or as zeros.
+// If the database grows by pages that have no new WAL frames, capture ships those pages as SQLite would read
+// them: from older frames, from the database file, or as zeros. In most of the cases, the database first
+// shrinks and then grows again while capture is stopped.
 func TestShrinkAndGrow(t *testing.T) {
 	for _, c := range []struct {
 		name  string
@@ -77,7 +79,7 @@ func TestShrinkAndGrow(t *testing.T) {
 				if err := w.c.Resume(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				// Compare with SQLite's view, using a snapshot of the same state.
+				// Compare the captured content with a snapshot of the database.
 				s, err := w.db.Snapshot(t.Context(), false)
 				if err != nil {
 					t.Fatal(err)
@@ -124,7 +126,7 @@ func TestEmptyWALProvesNothing(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// If no page differs from the checksum table, Rebase ships nothing and the position stays the same.
+// If no page has changed since it was last captured, Rebase ships nothing and the position stays the same.
 func TestRebaseWithoutDifference(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -25,7 +25,8 @@ import (
 
 const captureEnv = "CAPTURE_TEST_CAPTURE"
 
-// logFile is a Sink that appends to a file: length, CRC, header as JSON, pages.
+// logFile is a Sink that appends each transaction to a file. A record consists of its length, a CRC, the
+// transaction's header as JSON, and the pages.
 type logFile struct{ f *os.File }
 
 func (l logFile) Ship(_ context.Context, t *walstream.Txn) error {
@@ -90,8 +91,8 @@ func openLog(path string, each func(*walstream.Txn) error) (logFile, error) {
 	return logFile{f}, err
 }
 
-// runCaptureProcess captures a database until the process is killed. Its only persistent state is its log
-// and checksum table.
+// runCaptureProcess captures a database until the process is killed. Its only persistent state is a log of the
+// shipped transactions and a file of page checksums.
 func runCaptureProcess(path string) error {
 	ctx := context.Background()
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{})
@@ -146,8 +147,8 @@ func runCaptureProcess(path string) error {
 	return c.Run(ctx)
 }
 
-// The capture process is killed at random moments while the application keeps writing and restarting the
-// WAL. Every commit is eventually captured, through either Resume or Rebase.
+// No commit is lost if the capture process is killed at random moments while the application keeps writing and
+// restarting the WAL. Each new process catches up through either Resume or Rebase.
 func TestKilled(t *testing.T) {
 	path := newDatabase(t)
 	seed := newSeed(t)
@@ -207,8 +208,8 @@ func TestKilled(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Commits made while capture is stopped are found later, by Resume if the WAL is continuous and otherwise
-// by Rebase.
+// Commits made while capture is stopped are shipped later. Resume finds them if the WAL has not restarted
+// meanwhile. Otherwise Rebase finds the changes by comparing pages.
 func TestAway(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -264,8 +265,9 @@ func TestAway(t *testing.T) {
 	}
 }
 
-// A backup that is restored while capture is stopped, in place or by rename, is shipped as new content,
-// whatever remains of the old WAL.
+// If a backup is restored over the database while capture is stopped, the next Capture ships the restored
+// content. The backup is copied, renamed or restored through SQLite, and the old WAL is removed or left in
+// place.
 func TestRestoredOver(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -314,8 +316,9 @@ func TestRestoredOver(t *testing.T) {
 			}
 			w.run()
 			if c.name == "copied over, WAL left" {
-				// SQLite reads the old frames on top of the restored file. The result is not a valid database, but it
-				// is captured as SQLite sees it.
+				// The WAL from before the restore was left in place, and SQLite reads its frames on top of the
+				// restored backup. The result can be an invalid database, so only check that capture catches
+				// up.
 				w.awaitCaptured()
 				return
 			}

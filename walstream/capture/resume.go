@@ -11,12 +11,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Resume pins the WAL and verifies that it continues the captured data: the location logged with the start
-// position must still be in the WAL with the same salts and running checksum, and a sample of the database
-// file must match the checksum table. Resume then ships any newer commits, and Run may be called.
+// Resume continues capturing where the previous capture stopped. It takes a read lock on the WAL and verifies
+// that no commit was missed. The last captured frame must still be in the WAL, with the same salts and running
+// checksum. A sample of pages in the database file must also match their checksums in Config.Table. Resume then
+// ships any newer commits, and Run may be called.
 //
-// If verification fails, the error wraps a [*Discontinuity] or a [*Rewritten], and the caller must call
-// Rebase or discard the database's content. A failed Resume leaves no new lock held, and may be retried.
+// If verification fails, the error wraps a [*Discontinuity] or a [*Rewritten]. The caller can then call Rebase
+// or discard the database's content. After a Rewritten error, it can also call Ignore and try again. A failed
+// Resume leaves no new lock held, and may be retried.
 func (c *Capture) Resume(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
@@ -36,9 +38,10 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	})
 }
 
-// Rebase starts capturing when Resume cannot show that the WAL continues the captured data. It compares
-// every page with the checksum table, ships the differing pages as one transaction (all pages if the table
-// is empty), and returns their number. If nothing differs, it ships nothing. Run may be called afterwards.
+// Rebase starts capturing when the WAL cannot show what has changed since the last captured commit, so that
+// Resume fails. It compares every page with its last captured checksum in Config.Table. It ships the differing
+// pages as one transaction (all pages if the table is empty) and returns their number. If nothing differs, it
+// ships nothing. Run may be called afterwards.
 func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	defer func() {
 		if err != nil {
@@ -52,7 +55,8 @@ func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	return pages, err
 }
 
-// scanLocked ships the pages that differ between the snapshot s, taken at header h, and the checksum table.
+// scanLocked ships the pages of the snapshot s that differ from their last captured checksums, and returns
+// their number. h is the wal-index header at which s was taken.
 func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlitefile.IndexHeader) (int, error) {
 	d, err := Scan(ctx, s, c.table)
 	if err != nil {
@@ -78,8 +82,9 @@ func (c *Capture) scanLocked(ctx context.Context, s *sqlitedb.Snapshot, h sqlite
 	return d.Len(), nil
 }
 
-// start resets the Capture, pins the WAL with a read lock, and calls begin with the wal-index header and,
-// if requested, a snapshot. On error it releases the read lock.
+// start is the common part of Resume and Rebase. It resets the Capture and takes a read lock on the WAL. It
+// then passes the wal-index header and, if requested, a snapshot to the begin callback. On error it releases
+// the read lock.
 func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -101,8 +106,9 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	return nil
 }
 
-// findUnsealedLocked sets c.unsealed if the WAL has frames without checksums. Such frames were committed
-// while no capture was running, or the previous capture died before adding the checksums.
+// findUnsealedLocked sets c.unsealed if the WAL has committed frames without checksums, which some SQLite
+// versions can write. A running Capture adds the missing checksums. Such frames can remain if no Capture was
+// running, or if its process died first.
 func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 	h, err := c.db.Header(ctx)
 	if err == nil {
@@ -113,8 +119,9 @@ func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 
 type beginFunc func(sqlitefile.IndexHeader, *sqlitedb.Snapshot) error
 
-// holdLocked pins the WAL and calls begin with the wal-index header of that moment and, if snapshot is set,
-// a snapshot at that header.
+// holdLocked takes a read lock that keeps the WAL from restarting, and then runs the begin callback. The
+// callback receives the wal-index header as of when the lock was taken. If requested, it also receives a
+// snapshot of the same state.
 func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	h, s, err := c.acquireFirstReadLock(ctx, snapshot)
 	if s != nil {
@@ -164,7 +171,8 @@ func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	return h, s, err
 }
 
-// checkContinuity returns a [*Discontinuity] unless the location p is in the WAL described by h.
+// checkContinuity verifies that the WAL described by h continues from the location p. It returns a
+// [*Discontinuity] if it cannot prove that.
 func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
 	id, was := db.Identity(), sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	no := func(format string, args ...any) error {
@@ -195,9 +203,12 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 	}
 }
 
-// Uncaptured counts the commits in the WAL after place, excluding lsnode's own fence and unfence commits.
-// table is the checksum table at place, or nil if it is unavailable. If the WAL cannot be shown to continue
-// from place, proven is false and all commits in the WAL are counted; the true number may be higher.
+// Uncaptured counts the commits that follow the given WAL location. It excludes lsnode's own commits that only
+// make the database read-only or writable. The table argument holds the page checksums at that location, or is
+// nil if they are unavailable.
+//
+// The proven result reports whether the WAL is known to continue from that location. If not, all commits in the
+// WAL are counted, and the true number may be higher.
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
@@ -213,7 +224,7 @@ func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// readTries is the number of attempts to read a WAL whose frames do not match its wal-index.
+// readTries is how many times Uncaptured tries to read a WAL whose frames do not match its wal-index.
 const readTries = 5
 
 func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
@@ -268,8 +279,9 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 	return pagesum.Page(1, page), nil
 }
 
-// countCommits counts the commits in frames after+1 to h.MaxFrame, except fence and unfence commits. The
-// argument before is the checksum of page 1 before those frames, or 0 if it is unknown.
+// countCommits counts the commits in the WAL that follow the given frame, up to h.MaxFrame. It excludes
+// lsnode's own commits that only set or clear the read-only flag in page 1. The last argument helps to
+// recognize them: it is the checksum of page 1 as of the given frame, or 0 if unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {

@@ -14,10 +14,12 @@ import (
 // Rewritten is the error for pages of the database file that differ from the captured content although no
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
-	// differing pages in ascending order, except ignored ones; at most 4096, and can be empty if Built is set
+	// Pages lists up to 4096 differing pages in ascending order. It omits the pages that the caller has
+	// accepted with [Capture.Ignore]. The list can be empty if the Built field is true.
 	Pages []uint32
 	Built bool // an uncaptured commit modified a page that had been overwritten outside SQLite
-	// checksum that the database has with the file's current content of Pages; 0 if it was not computed
+	// Sum is the database checksum that results from applying the external changes in Pages to the captured
+	// content. It is 0 if it was not computed.
 	Sum walstream.Checksum
 }
 
@@ -36,11 +38,13 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below samples the main database file and returns the pages that do not match their checksums in table.
-// The table must describe the commit that ends at the given WAL frame.
+// Below checks the database file underneath the WAL for changes made outside SQLite. It returns the sampled
+// pages that do not match their checksums in table. The table must describe the commit that ends at the given
+// WAL frame.
 //
-// Below compares page 1 and about sampleSize evenly spaced pages. It skips pages whose newest frame is not
-// checkpointed yet, because readers take those from the WAL, and pages that a later commit has changed.
+// The sample is page 1 and about sampleSize evenly spaced pages. A page is skipped if its newest version is
+// only in the WAL, because readers then ignore the version in the file. A page is also skipped if a later
+// commit has changed it.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -74,13 +78,15 @@ type comparison struct {
 	frame uint32
 }
 
-// sample compares page 1 and about sampleSize evenly spaced pages. buf must be one page long.
+// sample compares page 1 and about sampleSize evenly spaced pages of the database file with their expected
+// checksums. It returns the pages that differ. buf must be one page long.
 func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, sampleSize uint32, buf []byte) ([]uint32, error) {
 	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(sampleSize, 1), 1), buf)
 }
 
-// compare checks the pages first, first+step, and so on, and returns at most maxMismatches pages that
-// differ. It skips pages that are not checkpointed yet or that an uncaptured commit has changed.
+// compare compares the pages first, first+step, and so on, in the database file with their expected checksums.
+// It returns at most maxMismatches pages that differ. It skips pages that are not checkpointed yet or that an
+// uncaptured commit has changed.
 func (s comparison) compare(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
 	buf []byte) (mismatched []uint32, err error) {
 	count := s.table.PageCount()
@@ -116,16 +122,16 @@ func (s comparison) compare(ctx context.Context, h sqlitefile.IndexHeader, first
 	return mismatched, nil
 }
 
-// onlyInWAL reports whether the newest image of page no has not been checkpointed yet.
+// onlyInWAL reports whether the newest version of the given page has not been checkpointed yet.
 func (s comparison) onlyInWAL(no uint32, h sqlitefile.IndexHeader) (bool, error) {
 	copied := s.db.Index().Backfill()
 	frame, err := s.db.Index().Lookup(no, h.MaxFrame)
 	return frame > copied, err
 }
 
-// changedByNewCommit reports whether an uncaptured commit can explain a difference in page no: a checkpoint
-// may have copied the new image into the file or truncated the page away. Uncaptured commits are always
-// still in the WAL.
+// changedByNewCommit reports whether an uncaptured commit can explain why the given page of the database file
+// differs from its expected checksum. A checkpoint of that commit may have overwritten the page or truncated it
+// away. The check relies on all uncaptured commits still being in the WAL.
 func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, error) {
 	now, err := s.db.Header(ctx)
 	if err != nil {
@@ -137,9 +143,9 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore lets capture continue although the given pages, reported in a [Rewritten], were changed outside
-// SQLite. Capture still fails with [ErrRewritten] if a commit modifies one of these pages. It can also fail
-// if page 1 is among them.
+// Ignore lets capture continue although the given pages, reported in a [Rewritten] error, were changed outside
+// SQLite. Capture still fails with [ErrRewritten] if it finds that a commit has modified one of these pages.
+// Ignoring page 1 is not reliable, because a separate check of that page still reports the difference.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -149,18 +155,21 @@ func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	return nil
 }
 
-// Ignored returns the pages that were passed to Ignore.
+// Ignored returns the pages that were changed outside SQLite and that the caller chose to tolerate by calling
+// [Capture.Ignore].
 func (c *Capture) Ignored() []uint32 {
 	c.sem <- struct{}{}
 	defer c.release()
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns a [*Rewritten] for the mismatched pages that are not ignored, or nil if there is
-// nothing to report. The argument built is true if a commit is already known to be based on an overwritten
-// page.
+// rewrittenLocked builds the [*Rewritten] error for pages that were overwritten outside SQLite. It omits the
+// pages that were accepted with [Capture.Ignore], and returns nil if there is nothing to report. The last
+// argument is true if a commit is already known to have modified an overwritten page.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	if !built { // Check again: a commit may have modified an overwritten page while the caller compared the pages.
+	// Check whether a commit has modified a page that was overwritten outside SQLite. Such a commit may have
+	// arrived while the caller was comparing pages.
+	if !built {
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
 		}
@@ -177,17 +186,18 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// Remember the error, because the next checkpoint replaces the overwritten page, and the damage could then
-	// no longer be detected.
+	// If a commit has modified a page that was overwritten outside SQLite, remember the error. The next
+	// checkpoint copies the committed page over the overwritten one, and the damage can then no longer be
+	// detected.
 	if built {
 		c.tainted = found
 	}
 	return found
 }
 
-// commitOnBadPageLocked reports whether an uncaptured commit modified a page that had been overwritten in
-// the database file. For each page in the new frames, it compares the previous image in the file, if that
-// is still there, with the checksum table.
+// commitOnBadPageLocked reports whether an uncaptured commit is based on a page that was overwritten outside
+// SQLite. For each page that the new commits modify, it compares the old version in the database file with the
+// last captured checksum. It skips a page if the file may not hold the old version.
 func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
@@ -208,13 +218,17 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			continue // the page's previous image was still only in the WAL, so the writer did not read it from the file
+			// The new commit read this page from the WAL, so damage in the database file cannot have affected
+			// it.
+			continue
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
-			// The file may legitimately lack the page's previous image, because a partial checkpoint skips a page that
-			// has a newer frame.
+			// A mismatch would prove nothing here: the database file may never have received the last captured
+			// version of this page. A partial checkpoint skips a page that has a newer frame in the WAL.
 			continue
 		}
-		if index.Attempted() >= frame { // a checkpoint may already have replaced the previous image in the file
+		// A checkpoint may already have copied this frame into the database file, replacing the older version
+		// of the page that we want to check.
+		if index.Attempted() >= frame {
 			continue
 		}
 		if err := readImage(c.db, pageRef{no: no}, buf); err != nil {
@@ -230,8 +244,8 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
-// truncatedAway reports whether a commit in the frame range (after, last] shrank the database so far that
-// the given page lay beyond its end. A checkpoint may then have removed that page from the file.
+// truncatedAway reports whether a commit in the frame range (after, last] shrank the database so far that the
+// given page lay beyond its end. A checkpoint may then have removed that page from the database file.
 func truncatedAway(db *sqlitedb.DB, no, after, last uint32) (bool, error) {
 	for frame := after + 1; frame <= last; frame++ {
 		f, err := frameHeader(db, frame)

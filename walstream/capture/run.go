@@ -53,7 +53,9 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	// ErrReplaced.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			err = nil // drop ErrRewritten: the pages were compared using the damaged WAL, so it is unreliable
+			// Drop ErrRewritten. It came from a page comparison that relied on the damaged WAL, so it may be
+			// wrong.
+			err = nil
 		}
 		err = errors.Join(damaged, err)
 	}
@@ -61,7 +63,7 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 }
 
 // loop alternates between active polling and idle waiting. The polling runs on a temporary goroutine, so that
-// the stack of the waiting goroutine stays small.
+// the goroutine that waits on an idle database keeps a small stack.
 func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -130,7 +132,8 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 		case <-timer.C:
 		case <-t.C:
 			p.noteEvent()
-			// Under load, poll at most once per interval.
+			// The last poll found new commits, so wait out the rest of the poll interval. This limits the
+			// polling rate under load.
 			if l.captured {
 				timer.Reset(time.Until(p.lastPoll.Add(p.interval)))
 				select {
@@ -223,10 +226,12 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied busy-waits briefly for a running checkpoint of a long WAL to finish, and then immediately
-// allows the WAL to restart. If that moment is missed, the application's next commit adds frames and
-// triggers another checkpoint. It gives up after longestCopy, and does not wait on a single CPU or while
-// another capture is busy-waiting.
+// awaitCopied busy-waits for a running checkpoint of a long WAL to finish. It then immediately switches to read
+// lock 0, so that the next commit can restart the WAL. If that commit comes before the switch, it extends the
+// WAL instead and triggers another checkpoint.
+//
+// awaitCopied gives up after longestCopy. It does not wait if the machine has only one CPU, or if another
+// Capture with the same Watcher is busy-waiting.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -239,7 +244,9 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	c.awaited = l.header // wait only once for each state of the WAL, since a checkpoint may take minutes
+	// Remember this wal-index header, so that we do not busy-wait again until the WAL changes. A checkpoint may
+	// take minutes.
+	c.awaited = l.header
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
 			return nil
@@ -303,11 +310,13 @@ func (c *Capture) nextPollDelay(l pollResult, resting bool, p *pacer, t *filewat
 	return min(wait, max(time.Until(p.lastArm.Add(p.interval)), 0)), nil
 }
 
-// inProgressDelay returns wait, or a shorter delay if a writer or checkpointer is about to update the
-// wal-index, which causes no notification.
+// inProgressDelay shortens the given poll delay if a writer or checkpointer is active or has just finished.
+// Their last step updates the memory-mapped wal-index. inotify does not report that update, so only a poll can
+// detect it.
 func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (time.Duration, error) {
-	// Check for an active writer even after a capture. The next commit's frames may have been written before
-	// the watch was armed, and its header update causes no notification.
+	// Check for an active writer even if this poll has just captured a commit. The next commit's frames may
+	// have been written before the inotify watch was armed. Its update of the wal-index header causes no
+	// notification either.
 	writing, err := c.lockHeld(sqlitefile.LockWrite, true)
 	if err != nil {
 		return 0, err
@@ -335,15 +344,17 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running, by testing the checkpoint lock. It skips the test and
-// returns false if the argument matters is false, or if this DB holds the lock for a bulk load. During a bulk
-// load only our own checkpoints can run, and they trigger a poll when they finish.
+// copying reports whether a checkpoint is running, by testing the checkpoint lock. If its argument is false, it
+// skips the test and returns false.
+//
+// It also returns false while this DB holds the lock to keep the application from checkpointing. Only our own
+// checkpoints can run then, and they trigger a poll when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// lockHeld reports whether the given wal-index lock is held through another descriptor. If the argument
-// matters is false, it skips the system call and returns false.
+// lockHeld reports whether the given wal-index lock is held through another descriptor. If the second argument
+// is false, it skips the system call and returns false.
 func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil
@@ -352,8 +363,8 @@ func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	return held, err
 }
 
-// checkPath verifies that the path still refers to the open file and that the WAL matches its index. It
-// checks after a rename or unlink event, and otherwise once per Config.Poll.
+// checkPath verifies that the database path still refers to the open file and that the WAL matches the
+// wal-index. It checks after a rename or unlink event, and otherwise at most once per Config.Poll.
 func (c *Capture) checkPath(t *filewatch.Target, p *pacer) error {
 	if !t.TakeMoved() && time.Since(p.lastPathCheck) < c.cfg.Poll {
 		return nil
@@ -371,7 +382,8 @@ func (c *Capture) checkPath(t *filewatch.Target, p *pacer) error {
 	return c.checkWAL()
 }
 
-// checkWAL returns an error that wraps [ErrReplaced] if the WAL and its index disagree, or if the index is revoked.
+// checkWAL returns an error that wraps [ErrReplaced] if the WAL and the wal-index disagree, or if
+// [sqlitefile.RevokeIndex] has disabled the wal-index.
 func (c *Capture) checkWAL() error {
 	err := sqlitefile.CheckWAL(c.db.Wal(), c.db.Index())
 	if errors.Is(err, sqlitefile.ErrWALDiffers) || errors.Is(err, sqlitefile.ErrRevoked) {
@@ -380,9 +392,11 @@ func (c *Capture) checkWAL() error {
 	return err
 }
 
-// checkFileLocked checks the database file for writes that bypassed SQLite, and compares its page 1 with the
-// checksum table. It does nothing unless the WAL is fully checkpointed and we hold read lock 0, which keeps
-// checkpoints from changing the file.
+// checkFileLocked checks the database file for writes that bypassed SQLite, and compares page 1 with its last
+// captured checksum. It returns ErrFenced if page 1 marks the database as read-only.
+//
+// The check runs only if the WAL is fully checkpointed and we hold read lock 0. That lock keeps checkpoints
+// from changing the file.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Difference lists the pages of a database that do not match a checksum table. It reads their content from
-// the snapshot that was scanned.
+// Difference lists the pages of a database snapshot that do not match their expected checksums. It reads the
+// content of those pages from the snapshot on demand.
 type Difference struct {
 	// Marked reports that page 1 marks the database as read-only (fenced).
 	Marked bool
@@ -20,8 +20,8 @@ type Difference struct {
 	pages    []pageRef
 }
 
-// Scan compares every page of a snapshot with the table, in file order. It keeps only the number and
-// checksum of each differing page in memory.
+// Scan compares every page of a snapshot with its checksum in the table, in file order. It keeps only the
+// number and checksum of each differing page in memory.
 func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Difference, error) {
 	if s.PageSize() != table.PageSize() {
 		return nil, ErrPageSize
@@ -51,12 +51,13 @@ func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Dif
 // Len returns how many pages differ.
 func (d *Difference) Len() int { return len(d.pages) }
 
-// Empty reports whether all pages and the database size match.
+// Empty reports whether the scanned snapshot has the expected size and no differing pages.
 func (d *Difference) Empty() bool {
 	return len(d.pages) == 0 && d.snapshot.PageCount() == d.table.PageCount()
 }
 
-// Pages yields the pages that differ. The snapshot must still be open.
+// Pages yields the pages that did not match their expected checksums. It reads them from the snapshot that was
+// passed to [Scan], which must still be open.
 func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	buf := make([]byte, d.snapshot.PageSize())
 	for _, p := range d.pages {
@@ -73,7 +74,8 @@ func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// Update returns an uncommitted update that makes the table match the snapshot.
+// Update returns the changes that make the table of page checksums match the scanned snapshot. They take effect
+// when the caller commits them.
 func (d *Difference) Update() *pagesum.Update {
 	u := d.table.Begin(d.snapshot.PageCount(), nil)
 	for _, p := range d.pages {

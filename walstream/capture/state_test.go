@@ -92,8 +92,9 @@ func TestSinkBlocks(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Resume, with Rebase as the fallback, keeps succeeding while an application commits and checkpoints. It
-// must not mistake the checkpoints for writes that bypass SQLite.
+// Capture can be stopped and started repeatedly while an application commits and checkpoints. Resume must not
+// mistake the checkpoints for writes that bypass SQLite. If the WAL has restarted meanwhile, the test starts
+// capture with Rebase instead.
 func TestResumeUnderLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -119,7 +120,8 @@ func TestResumeUnderLoad(t *testing.T) {
 	w.finish(wait().IDs)
 }
 
-// Resume does not mistake a file that VACUUM shrinks during the sampling for a damaged one.
+// Resume checks a sample of pages for damage. That check must not report the pages that a concurrent VACUUM has
+// changed or removed from the file.
 func TestResumeDuringVacuum(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	shell(t, w.path, "insert into t(v) select randomblob(3000) from generate_series(1, 300)", "delete from t", "pragma wal_checkpoint(truncate)")
@@ -307,7 +309,8 @@ func TestRewritten(t *testing.T) {
 			shell(t, w.path, "insert into t(v) values(1)")
 			w.awaitCaptured()
 			shell(t, w.path, "pragma wal_checkpoint(truncate)")
-			// Copy in a separate process, because closing the file in this one would drop its POSIX locks.
+			// Copy in a separate process. Closing the database file in the test process would drop that
+			// process's POSIX locks on it.
 			if out, err := exec.Command("cp", other, w.path).CombinedOutput(); err != nil {
 				t.Errorf("cp: %v: %s", err, out)
 			}
@@ -318,7 +321,8 @@ func TestRewritten(t *testing.T) {
 		t.Fatalf("Run: %v", err)
 	}
 	<-copied // Run may have returned before cp finished
-	// Reopen the database, because SQLite takes its size from the wal-index while any process has it open.
+	// Reopen the database. While any process has it open, SQLite takes the database size from the wal-index,
+	// which is now out of date.
 	if err := w.db.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -331,7 +335,8 @@ func TestRewritten(t *testing.T) {
 	w.finish(nil)
 }
 
-// After a restart with a higher epoch, the next commit is shipped with that epoch and the next TXID.
+// After capture is started again with a higher epoch, the next commit is shipped with that epoch and the next
+// TXID.
 func TestNextEpoch(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -405,7 +410,7 @@ func TestMisuse(t *testing.T) {
 
 // Run fails if the last frame's page number, database size, salt or checksum is damaged.
 func TestDamagedFrames(t *testing.T) {
-	for _, at := range []int64{0, 4, 8, 16} { // offsets of page number, database size, salt and checksum
+	for _, at := range []int64{0, 4, 8, 16} { // offsets in the WAL frame header: page number, database size, salt and checksum
 		w := newRebasedFixture(t, nil)
 		shell(t, w.path, "insert into log values(1)", "insert into log values(2)")
 		h, ok := w.db.Index().Header()
@@ -455,7 +460,9 @@ func TestMixtureIsNotShipped(t *testing.T) {
 	}
 }
 
-// Removing the old WAL from the path does not make the mixed commits in it shippable.
+// Commits that mix the pages of two databases are not shipped, even after their WAL file is unlinked. The test
+// renames another database over the original, lets an application commit to the old WAL, and removes that WAL.
+// Flush must then return ErrReplaced.
 func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

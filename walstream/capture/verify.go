@@ -12,17 +12,21 @@ import (
 // fileState records the checkpoint progress and the database file's change time and size. If the file changes
 // without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
-	at                  time.Time // when a few pages were last sampled; not updated while read lock 0 is held
+	// at is when the periodic spot check for pages overwritten outside SQLite last came due. It is not updated
+	// while capture holds read lock 0, which blocks checkpoints and makes the spot check unnecessary.
+	at                  time.Time
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
 	file                sqlitedb.Stamp
 }
 
 const (
-	// activeSamplePages is the approximate number of pages sampled once per Config.Poll while checkpoints can
-	// change the database file.
+	// activeSamplePages is roughly how many pages each periodic spot check verifies, to detect writes that
+	// bypass SQLite. The check runs at most once per Config.Poll, while checkpoints can change the database
+	// file.
 	activeSamplePages = 8
-	// samplePages is the approximate number of pages sampled by Resume and when the database becomes idle.
+	// samplePages is roughly how many pages are verified against their checksums in Resume and when the
+	// database becomes idle.
 	samplePages = 256
 	// writeSettleTime is how long the file must stay unchanged before an external write, such as cp, is
 	// considered finished.
@@ -30,12 +34,12 @@ const (
 )
 
 // verifyFileLocked returns a [*Rewritten] if it finds that the database file does not match the captured
-// content. It runs before every capture. If cp overwrites the file, a running application reads a mixture of
-// two databases, and its commits must not be shipped.
+// content. It runs before new commits are read from the WAL. If cp overwrites the file, a running application
+// reads a mixture of two databases, and its commits must not be shipped.
 //
-// The pages that new commits modify are checked on every call. Timestamps alone are not enough, because they
-// cannot distinguish an external write from a checkpoint at about the same time. All pages are compared only
-// if there is a sign of an external write.
+// The file's timestamp cannot distinguish an external write from a checkpoint at about the same time. The pages
+// that new commits modify are therefore checked as well. All pages are compared only if there is a sign of an
+// external write.
 func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.tainted != nil {
 		return c.tainted
@@ -60,11 +64,14 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 	return err
 }
 
-// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It
-// compares the file's change time and size with their previous values, and reports each change only once.
-// While checkpoints are possible, it also samples a few pages once per Config.Poll.
+// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It compares
+// the file's change time and size with their previous values, and reports each change only once.
+//
+// Unless we hold read lock 0, checkpoints also change those values and can hide such a write. In that case it
+// also verifies the checksums of a few pages, at most once per Config.Poll.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	// We hold read lock 0, which blocks checkpoints, so any change to the file is an external write.
+	// Read lock 0 blocks checkpoints. While we hold it, any change to the database file is a write that
+	// bypassed SQLite.
 	if c.hold.mayRestart() {
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
@@ -78,8 +85,9 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// now.file, the file's change time and size, is zero while a checkpoint is running. If that checkpoint has
-	// copied nothing yet, keep the previous value.
+	// While a checkpoint runs, the database file's change time and size (now.file) are reported as zero. If the
+	// checkpoint has copied nothing yet, keep their previous values. A later call can then still compare
+	// against them to detect a write that bypassed SQLite.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}
@@ -95,8 +103,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	return len(some) > 0, err
 }
 
-// writtenSince reports whether the database file changed between the given earlier state and q, although no
-// checkpoint made progress.
+// writtenSince reports whether a process bypassed SQLite between the given earlier state and q. That is the
+// case if the database file changed while no checkpoint made progress.
 func (q fileState) writtenSince(since fileState) bool {
 	return q.file != since.file && q.sameCheckpoint(since) && since.file != (sqlitedb.Stamp{})
 }
@@ -142,9 +150,9 @@ func (c *Capture) awaitWritesDone(ctx context.Context, last sqlitedb.Stamp) (sql
 	}
 }
 
-// sampleLocked compares about samplePages pages of the database file with the checksum table. It runs in
-// Resume and when the database becomes idle, to find small external writes that the checks under load
-// missed.
+// sampleLocked compares about samplePages pages of the database file with their last captured checksums. It
+// runs in Resume and when the database becomes idle. It can find small writes that bypassed SQLite and went
+// unnoticed while the database was busy.
 func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	mismatched, err := comparison{c.db, c.table, c.at.frame}.sample(ctx, h, samplePages, c.reader.buffer())
 	if err != nil || len(mismatched) == 0 {

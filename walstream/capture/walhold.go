@@ -10,36 +10,40 @@ import (
 // noLock stands for the absence of a read lock.
 const noLock = -1
 
-// walHold pins the WAL with one of SQLite's read locks, without a read transaction. It acquires each lock
-// before releasing the previous one, so the WAL is never unprotected. It is guarded by Capture.sem.
+// walHold holds one of SQLite's WAL read locks, without a read transaction, so that uncaptured frames stay in
+// the WAL. It acquires each lock before releasing the previous one, so the WAL is never unprotected. It is
+// guarded by Capture.sem.
 //
-//	lock 1 to 4, mark unused   the WAL cannot restart; every frame can be checkpointed
-//	lock 0                     nothing can be checkpointed; the WAL may restart once
+// The effect depends on which lock is held:
+//   - Locks 1 to 4 keep the WAL from restarting. Each has a read mark, the frame at which checkpoints must
+//     stop. walHold prefers a lock whose mark is unused, so that every frame can be checkpointed.
+//   - Lock 0 prevents checkpoints, and lets the WAL restart once.
 type walHold struct {
 	db        *sqlitedb.DB
 	held      int  // index of the read lock, or noLock
 	markInUse bool // the held lock's read mark is set to a frame, so checkpoints cannot copy beyond that frame
 
-	// change time and size of the database file, recorded when read lock 0 is acquired and after an external
-	// write
+	// file is the change time and size of the database file. It is recorded when read lock 0 is acquired, and
+	// again after a write that bypassed SQLite.
 	file sqlitedb.Stamp
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
 
-// mayRestart reports whether read lock 0 is held. That lock allows a WAL restart but blocks checkpoints, so a
-// second restart is impossible.
+// mayRestart reports whether read lock 0 is held. That lock lets a fully checkpointed WAL restart, but blocks
+// checkpoints. New frames therefore cannot be checkpointed, so the WAL cannot restart a second time.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether the current read lock needs no switch. The argument copied is true if the whole
-// WAL has been checkpointed; lock 0 is best then, and otherwise a lock with an unused read mark.
+// isBest reports whether the held read lock is already the preferred one. The argument is true if the whole WAL
+// has been checkpointed. In that case the preferred lock is lock 0, which lets the WAL restart. Otherwise it is
+// any other lock that does not limit checkpoints.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
 
-// preventRestart makes sure that the held read lock keeps the WAL from restarting, and switches locks if
-// necessary. It prefers a lock whose read mark is unused, which does not limit checkpoints. It returns
-// false if it neither holds nor can acquire one of locks 1 to 4.
+// preventRestart tries to hold one of read locks 1 to 4, which keep the WAL from restarting. It reports whether
+// it holds such a lock afterwards. It prefers a lock whose read mark is unused, because such a lock does not
+// limit checkpoints.
 func (h *walHold) preventRestart() (bool, error) {
 	if h.held > 0 && !h.markInUse {
 		return true, nil
@@ -47,10 +51,12 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// Every available lock has a read mark in use, so share a reader's lock, although that limits
-		// checkpoints. Take the highest lock. A checkpoint resets stale marks to unused in ascending order, so
-		// it frees a lower lock before it blocks on ours. A later call switches to the freed lock, and the
-		// checkpoint continues.
+		// Each available read lock has its read mark set, and checkpoints must stop at the mark of a held lock.
+		// Accept such a lock for now, and choose the highest-numbered one.
+		//
+		// A checkpoint clears the stale marks of unheld locks in ascending order, so it can clear a lower one
+		// before it blocks on ours. A later call then switches to that lower lock, and the checkpoint
+		// continues.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -62,9 +68,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	return true, h.unlock(last)
 }
 
-// tryLock acquires the highest available read lock other than 0 for which the function wanted returns true,
-// or returns noLock. It calls wanted again after locking, because the lock's read mark can change until
-// then.
+// tryLock acquires the highest available read lock that the callback accepts, other than lock 0 and the one
+// already held. It returns noLock if there is none. It asks the callback again after locking, because a lock's
+// read mark can change until the lock is held.
 func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	for i := sqlitefile.ReadLocks - 1; i > 0; i-- {
 		if i == h.held || !wanted(i) {
@@ -86,10 +92,11 @@ func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	return noLock, nil
 }
 
-// allowRestart switches to read lock 0, which lets the WAL restart but prevents further checkpoints. New
-// frames then stay in the WAL until they are captured. The argument at is the last captured wal-index
-// header. allowRestart returns false if the WAL has changed since then, is not fully checkpointed, or the
-// lock is busy.
+// allowRestart switches to SQLite's WAL read lock 0 and reports whether it holds that lock. Lock 0 lets the WAL
+// restart but prevents further checkpoints, so new frames stay in the WAL until they are captured.
+//
+// The argument is the wal-index header of the last captured commit. The switch fails if the WAL has changed
+// since that commit, if the WAL is not fully checkpointed, or if the lock is busy.
 func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil
