@@ -95,8 +95,9 @@ func TestApplicationDefinitions(t *testing.T) {
 	}
 }
 
-// TestDefinitionIsNotExecuted checks that describeTable executes no SQL from a table's definition. It must
-// reject extra statements and endless queries, and must not call the functions in a default.
+// TestDefinitionIsNotExecuted checks that describeTable does not execute the SQL statement that defines a
+// table. It must reject extra statements and endless queries, and must not call the functions in a column's
+// default.
 func TestDefinitionIsNotExecuted(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "created")
 	const endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) SELECT max(i) FROM n"

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Row changes are reported for a table that uses math functions and feeds an FTS5 index, and the index's
-// shadow tables are marked as internal.
+// TestSearchAndMathFunctions checks that row changes are reported for a table that uses math functions and
+// feeds an FTS5 index. The tables that store the index must be marked as internal.
 func TestSearchAndMathFunctions(t *testing.T) {
 	w := newFixture(t, 4096)
 	w.ops(`CREATE TABLE t(id INTEGER PRIMARY KEY, v, square AS (pow(n, 2)), n DEFAULT (pi()), root AS (sqrt(n)) STORED);

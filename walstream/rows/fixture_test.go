@@ -24,8 +24,8 @@ type image [][]byte
 func (m image) PageCount() uint32              { return uint32(len(m)) }
 func (m image) Page(no uint32) ([]byte, error) { return m[no-1], nil }
 
-// readImage reads a database file. It also returns the numbers of the pages that differ from those in the
-// image last.
+// readImage reads a database file into memory. It also returns the numbers of the pages that differ from the
+// previous image, which is passed as the last argument.
 func readImage(t testing.TB, path string, size int, last image) (image, []uint32) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -49,9 +49,9 @@ func readImage(t testing.TB, path string, size int, last image) (image, []uint32
 	return now, changed
 }
 
-// readWAL applies the WAL frames committed since the previous call, and returns the new image and the
-// numbers of the written pages. As on a real primary, these include pages that a transaction wrote and
-// later freed.
+// readWAL applies the WAL frames committed since the previous call to an in-memory copy of the database. It
+// returns that copy and the numbers of the written pages. As on a real primary, these include pages that a
+// transaction wrote and later freed.
 func (w *fixture) readWAL() (image, []uint32) {
 	w.t.Helper()
 	shm, err := os.ReadFile(w.path + "-shm")
@@ -213,7 +213,8 @@ func valueOf(v any) Value {
 	panic(fmt.Sprintf("%T", v))
 }
 
-// differs compares the mirror with the real tables, and returns the first difference.
+// differs compares the tables rebuilt from events with the real tables, and returns the first difference as an
+// error.
 func (m *mirror) differs(conn *sql.Conn) error {
 	ctx := context.Background()
 	rows, err := conn.QueryContext(ctx, "SELECT name FROM sqlite_schema WHERE type='table' AND rootpage>0 AND name NOT LIKE 'sqlite\\_%' ESCAPE '\\'")
@@ -310,7 +311,8 @@ func (m *mirror) tableDiffers(conn *sql.Conn, name string) error {
 	return nil
 }
 
-// fixture is a real database, a tracker, and mirrors built from the tracker's events.
+// fixture holds a real SQLite database, a Tracker that follows its row changes, and copies of the tables
+// rebuilt from the Tracker's events.
 type fixture struct {
 	t       testing.TB
 	path    string
@@ -449,7 +451,8 @@ func (w *fixture) step(extra ...uint32) (events []Event, err error) {
 	return events, err
 }
 
-// checkNames checks that Names reports every table for which the tracker emitted an event.
+// checkNames checks that [Names], which detects changed tables without decoding rows, misses no table. The
+// touched argument holds the tables for which [Tracker] emitted an event.
 func (w *fixture) checkNames(now image, changed []uint32, touched map[string]bool) error {
 	names := w.names
 	if w.fresh {

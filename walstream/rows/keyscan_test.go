@@ -28,15 +28,17 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 	return ids, cursors
 }
 
-// TestReadByKey reads tables in chunks while rows are inserted and deleted. Every row that exists throughout
-// must be read. Rows may be read twice only in one case: the read resumes from a deleted row, and the cursor
-// holds a hash of that row's key instead of the key itself.
+// TestReadByKey checks that reading a WITHOUT ROWID table in chunks misses no row, while other rows are
+// inserted and deleted. Each chunk resumes from the cursor of the last row read. Rows may be read twice only if
+// that row was deleted and its cursor holds just a hash of the key. A hash does not reveal where the key sorts.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		seeks                  bool // Every row's cursor holds its key, so no row may repeat.
+		// seeks is true if every cursor holds its row's full key. A read can then resume at the exact position
+		// even after that row is deleted, so no row may be read twice.
+		seeks bool
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},
 		{"k, id, PRIMARY KEY(k DESC)", mixed, "UTF-16le", true},

@@ -65,8 +65,8 @@ func (r *sqlGenerator) value() string {
 	return fmt.Sprintf("'%c%d'", 'a'+r.IntN(26), r.IntN(1000))
 }
 
-// kinds lists the table shapes under test: the CREATE statement, a key column, and the columns that accept
-// any type.
+// kinds lists the table shapes under test, each with its CREATE statement and a key column. The free field is
+// unused.
 var kinds = []struct{ sql, key, free string }{
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY, v, w)", "id", "v w"},
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY AUTOINCREMENT, v TEXT, w REAL DEFAULT 1, n NUMERIC, u INT UNIQUE)", "id", "v w n"},
@@ -164,7 +164,8 @@ func (r *sqlGenerator) statement(inTxn bool) {
 		r.size = size
 	case n < 52:
 		_ = r.w.try(fmt.Sprintf("UPDATE %s %s SET %s=%s%s", r.pick("OR IGNORE", "OR REPLACE", ""), t, free[r.IntN(2)], r.value(), r.where(name, key)))
-	case n < 56: // Keep the value's length, so that often only an overflow page is written.
+	// Update a value without changing its length, so that often only an overflow page is written.
+	case n < 56:
 		_ = r.w.try(fmt.Sprintf("UPDATE %s SET w=CASE typeof(w) WHEN 'blob' THEN CAST(substr(w,1,length(w)-1)||x'%02x' AS BLOB) WHEN 'integer' THEN w+1 ELSE w END%s", t, r.IntN(256), r.where(name, key)))
 	case n < 60:
 		if key != "rowid" || r.IntN(2) == 0 {
@@ -261,8 +262,8 @@ func (r *sqlGenerator) transaction() {
 	if r.IntN(8) == 0 {
 		tables, kinds := r.tables, r.kinds
 		_ = r.w.try("ROLLBACK")
-		// The rollback may have undone a CREATE or a rename. SQLite just rejects later statements that use a stale
-		// table name.
+		// The rollback may have undone a CREATE or a rename, so the generator's list of table names may be
+		// stale. That is harmless: SQLite rejects later statements that use such a name.
 		r.tables, r.kinds = tables, kinds
 		return
 	}
@@ -349,7 +350,8 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 		if w.wal && w.frame*int64(w.size) > 200<<20 {
 			break
 		}
-		// Run one or more transactions per comparison, because a primary may capture several as one.
+		// Run one or more transactions before computing the row changes, because a primary may replicate
+		// several commits as one transaction.
 		for range []int{1, 1, 1, 1, 2, 5}[r.IntN(6)] {
 			g.transaction()
 		}
@@ -384,8 +386,8 @@ func runRandomHistory(t *testing.T, seed uint64) *fixture {
 	return w
 }
 
-// checkOwners checks that the tracker records the right parent for every table page. It compares
-// tracker.owners with the results of walk and scan.
+// checkOwners checks that the tracker records the right parent for every table page. It compares the recorded
+// parents with those found by descending the b-trees and by scanning all pages.
 func (w *fixture) checkOwners() error {
 	s, err := openState(w.image, w.size)
 	if err != nil || s.count == 0 {

@@ -16,9 +16,9 @@ func (t *Tracker) Tables() []*Table {
 	return all
 }
 
-// Read passes the rows of table to the callback, until the callback returns false or an error. Rowid tables
-// are read in rowid order, starting after the rowid *after if after is not nil. For a WITHOUT ROWID table,
-// after is ignored; use [Tracker.ReadByKey] to resume such a read.
+// Read passes the rows of table to the callback, until the callback returns false or an error. Rowid tables are
+// read in rowid order. If the after argument is not nil, the read starts behind that rowid. The argument is
+// ignored for a WITHOUT ROWID table; use [Tracker.ReadByKey] to resume such a read.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openState(p, t.pageSize)
@@ -37,7 +37,7 @@ type tableScan struct {
 	each  func(int64, []Value) (bool, error)
 }
 
-// tree visits the rows in the subtree at page no, in key order.
+// tree visits, in key order, the rows in the subtree whose root has the given page number.
 func (r *tableScan) tree(no uint32, depth int) (more bool, err error) {
 	if depth > maxHeight {
 		return false, fmt.Errorf("%w: a b-tree is too deep or has a cycle", ErrCorrupt)
@@ -74,8 +74,8 @@ func (r *tableScan) child(n *node, i, depth int) (bool, error) {
 	return r.tree(child, depth+1)
 }
 
-// canSkip reports whether the child of cell i of the interior page n holds only rowids up to *r.after, so
-// that it need not be read.
+// canSkip reports whether the scan can skip the child page of cell i in the interior page n. It can if all
+// rowids in that subtree are at most *r.after, the last rowid that was already read.
 func (r *tableScan) canSkip(n *node, i int) bool {
 	if r.after == nil || n.kind != tableInterior {
 		return false

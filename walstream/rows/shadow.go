@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// shadowSuffixes matches, for each known module, the name suffixes of the shadow tables in which its
-// virtual tables may store their content. A nil entry means that the module has no shadow tables.
+// shadowSuffixes maps each known virtual table module to a pattern for the name suffixes of its shadow tables.
+// These are the tables in which a virtual table stores its content. A nil entry means that the module has no
+// shadow tables.
 var shadowSuffixes = map[string]*regexp.Regexp{
 	"fts3":      regexp.MustCompile(`^(content|segments|segdir|stat)$`),
 	"fts4":      regexp.MustCompile(`^(content|segments|segdir|docsize|stat)$`),

@@ -15,11 +15,12 @@ const tupleSize = 8 * len(tuple{})
 
 func compareTuples(a, b tuple) int { return slices.Compare(a[:], b[:]) }
 
-// runLength is how many tuples a sorter holds in memory. It is a variable so that tests can lower it.
+// runLength is how many tuples a sorter collects before it sorts them and writes them out. It is a variable so
+// that tests can lower it.
 var runLength = 1 << 17
 
-// sorter is an external merge sort. It writes sorted runs of runLength tuples to a buffer that overflows to
-// disk. It then merges all runs in one pass, with a small read buffer for each.
+// sorter is an external merge sort. It writes sorted runs of up to runLength tuples to a buffer that overflows
+// to disk. It then merges all runs in one pass, with a small read buffer for each.
 type sorter struct {
 	tuples []tuple // tuples added since the last sorted run was written
 	runs   spill

@@ -7,7 +7,8 @@ import (
 	"os"
 )
 
-// spillMemory is how many bytes a spill holds in memory. It is a variable so that tests can lower it.
+// spillMemory is how many bytes a temporary buffer collects in memory before it moves them to its file. It is a
+// variable so that tests can lower it.
 var spillMemory = 2 << 20
 
 // spill is a temporary append-only buffer that overflows to a file. The zero value is ready to use.
@@ -69,8 +70,8 @@ func (s *spill) reset() {
 	*s = spill{dir: s.dir}
 }
 
-// rowHeaderSize is the size of the header that precedes a spilled row's values: their size in bytes, the
-// rowid and the number of values.
+// rowHeaderSize is the size of the header that precedes each row in the temporary buffer. The header holds the
+// size of the row's values in bytes, the rowid and the number of values.
 const rowHeaderSize = 8 + 8 + 4
 
 // addRow appends a row and returns a reference to it, which is never 0.
@@ -88,11 +89,13 @@ func (s *spill) addRow(rowid int64, row []Value) (ref uint64, err error) {
 	return ref, s.overflow()
 }
 
-// rowReader reads rows from a spill that is no longer written. It reads ahead, because most rows are
-// requested in the order in which they were added.
+// rowReader reads rows back from a temporary buffer that is no longer written. It reads ahead, because most
+// rows are requested in the order in which they were added.
 type rowReader struct {
-	spill  *spill
-	window []byte // read-ahead buffer; holds the bytes of the spill from offset start
+	spill *spill
+	// window holds the bytes that were read ahead from the temporary buffer. The start field is their offset in
+	// that buffer.
+	window []byte
 	start  int64
 }
 
@@ -119,7 +122,7 @@ func (r *rowReader) row(ref uint64) (rowid int64, row []Value, err error) {
 	return int64(binary.BigEndian.Uint64(head[8:])), row, nil
 }
 
-// bytes returns n bytes from the given offset. Later calls do not overwrite them.
+// bytes returns n bytes from the given offset. Later calls do not overwrite the returned slice.
 func (r *rowReader) bytes(at, n int64) ([]byte, error) {
 	s := r.spill
 	switch {

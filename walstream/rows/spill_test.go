@@ -43,9 +43,9 @@ func TestEventOrder(t *testing.T) {
 	t.Run("disk", check)
 }
 
-// checkKeyedOrder passes Keyed a series of updates that shuffle primary keys among rowids. It expects the
-// deletes and then the updates in the order of the old rows, followed by the creates in the order of the
-// new rows.
+// checkKeyedOrder checks the order in which [Keyed] emits events when primary keys are shuffled among rowids.
+// Deletes come first, then updates, then creates. Deletes and updates follow the order of the old rows. Creates
+// follow the order of the new rows.
 func checkKeyedOrder(t *testing.T) {
 	const n = 300
 	table := &Table{Name: "t", Alias: -1, Primary: []int{0}}
@@ -93,8 +93,8 @@ func liveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestMemoryIsBounded updates rows whose keys total 20 MB. When the first event is emitted, the live heap
-// must have grown by at most 8 MiB.
+// TestMemoryIsBounded checks that a large change is not held in memory. It updates rows whose keys total 20 MB.
+// When the first event is emitted, the live heap must have grown by at most 8 MiB.
 func TestMemoryIsBounded(t *testing.T) {
 	for _, options := range []string{"", "WITHOUT ROWID"} {
 		w := newFixture(t, 4096)

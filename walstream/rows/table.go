@@ -15,11 +15,13 @@ type Table struct {
 	Columns      []Column // excludes virtual generated columns, which are not stored
 	Alias        int      // index of the column that aliases the rowid, or -1
 	Primary      []int    // declared primary key, as indices of Columns
-	Internal     bool     // Internal is true for a shadow table, in which a virtual table stores its content.
-	record       []int    // column index for each field of a stored record
-	keys         int      // number of leading key fields in a WITHOUT ROWID record
+	// Internal is true if the table is known to be a shadow table, in which a virtual table stores its content.
+	Internal bool
+	record   []int // column index for each field of a stored record
+	keys     int   // number of leading key fields in a WITHOUT ROWID record
 
-	order []keyOrder // sort order of those key fields
+	// order holds the collation and sort direction of each primary key field of a WITHOUT ROWID table.
+	order []keyOrder
 }
 
 // Column describes a stored column.

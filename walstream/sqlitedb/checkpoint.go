@@ -18,13 +18,14 @@ type checkpoints struct {
 	// DB.Shm. It is opened on demand.
 	shm  *os.File
 	held atomic.Bool // true while HoldCheckpoints keeps the checkpoint lock; written under the Mutex
-	// stamp holds the database file's change time and size after our own last write, or is zero if they are
-	// unknown. [DB.Touched] compares it with the current values to detect other writers.
+	// stamp holds the expected change time and size of the database file, or is zero if they are unknown.
+	// [DB.Touched] compares it with the current values to detect other writers. It is updated by Open, by
+	// Touched and by this DB's own writes to the file.
 	stamp Stamp
 }
 
-// Checkpoint copies WAL frames up to limit into the database file, as far as readers allow. ran is false if
-// another checkpoint is in progress. See [sqlitefile.Checkpoint].
+// Checkpoint copies WAL frames up to limit into the database file, as far as readers allow. It returns false if
+// another checkpoint is in progress or the wal-index needs recovery. See [sqlitefile.Checkpoint].
 func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if !db.ckpt.TryLock() {
 		return false, nil
@@ -45,8 +46,8 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 }
 
 // HoldCheckpoints takes the checkpoint lock, so that only this DB can checkpoint. SQLite then skips automatic
-// checkpoints and reports explicit ones as busy. [DB.AllowCheckpoints] releases the lock, as do Recover and
-// usually Rest.
+// checkpoints and reports explicit ones as busy. [DB.AllowCheckpoints] and [DB.Recover] release the lock.
+// [DB.Rest] also releases it if it closes the descriptor that holds the lock.
 //
 // HoldCheckpoints does nothing if a checkpoint is running; use [DB.HoldsCheckpoints] to find out whether it
 // took effect.
@@ -92,9 +93,9 @@ func (db *DB) AdmitReaders() error {
 	return sqlitefile.AdmitReaders(f)
 }
 
-// MarkFile durably sets the write version (byte 18 of page 1) to mark in the database file itself,
-// regardless of any newer page 1 in the WAL. It waits for a running checkpoint, which could overwrite the
-// page with an older image.
+// MarkFile durably sets the write version (byte 18 of page 1), which determines whether SQLite treats the
+// database as read-only. It writes to the database file itself, regardless of any newer page 1 in the WAL. It
+// waits for a running checkpoint, which could overwrite the page with an older image.
 func (db *DB) MarkFile(ctx context.Context, mark byte) (err error) {
 	db.ckpt.Lock()
 	defer db.ckpt.Unlock()
@@ -131,8 +132,8 @@ func (db *DB) checkpointFiles() (sqlitefile.Files, error) {
 	return f, nil
 }
 
-// Rest releases the resources that only an active database needs: memory and the descriptor for checkpoint
-// locks. It reports whether it closed that descriptor.
+// Rest releases resources that an idle database does not need: the wal-index's resident memory and, if
+// possible, the descriptor for checkpoint locks. It reports whether it closed that descriptor.
 func (db *DB) Rest() (closed bool, err error) {
 	if db.ckpt.TryLock() {
 		closed, err = db.closeCheckpointFile()

@@ -16,15 +16,16 @@ import (
 // Conn is a SQLite connection. It never checkpoints automatically and never deletes the WAL. It is not safe
 // for concurrent use.
 type Conn struct {
-	db      *DB                 // nil while the DB is being opened
+	db      *DB                 // nil for the temporary connection that Open uses
 	c       *sqlite3.SQLiteConn // nil if the Conn was created after DB.StandStill, which forbids new SQLite connections
 	reading bool                // a transaction started by BeginRead is open
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill declares that the caller holds the write lock until the DB is closed. Page reads then need no
-// read transaction, so the DB opens no further SQLite connections. This matters because SQLite opens files
-// by name, and the file may have been renamed or unlinked.
+// StandStill declares that the caller holds the write lock until the DB is closed, and stops the DB from
+// opening new SQLite connections. A snapshot normally opens a connection, whose read transaction keeps the
+// pages from changing. With writers blocked, that is unnecessary. Snapshots then work even if the file was
+// renamed or unlinked, when SQLite could not open it by name.
 func (db *DB) StandStill() { db.noConnect.Store(true) }
 
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].
@@ -124,8 +125,8 @@ func (c *Conn) BeginRead() error {
 	}
 	c.reading = true
 	if !c.walOpen && c.db != nil {
-		// If the files were replaced after the connection was opened, this first read may have opened the wrong
-		// WAL.
+		// SQLite opens the WAL by name during a connection's first read, which has just happened. If the files
+		// were replaced since the connection was opened, SQLite may have opened another database's WAL.
 		if moved, err := c.db.Replaced(); moved {
 			return errors.Join(fmt.Errorf("begin read of %s: %w", c.db.path, ErrMoved), err, c.EndRead())
 		}
@@ -154,7 +155,7 @@ func (c *Conn) closeSQLite() error {
 	return errors.Join(c.EndRead(), c.c.Close())
 }
 
-// Row returns the columns of a query's first row, or [io.EOF] if there are no rows.
+// Row returns the columns of a query's first row. If there are no rows, the error wraps [io.EOF].
 func (c *Conn) Row(sql string) (_ []driver.Value, err error) {
 	if c.c == nil {
 		return nil, errNoConnect

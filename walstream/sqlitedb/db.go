@@ -18,9 +18,9 @@ import (
 // ErrClosed is wrapped by the error for opening a connection or snapshot on a DB that has been closed.
 var ErrClosed = errors.New("database is closed")
 
-// ErrMoved means that the database, -wal or -shm path of an open DB now refers to a different file or to
-// none. [DB.Conn] and a connection's first read fail with it. A new connection would open the wrong file, and
-// could create a WAL while another process is about to restore one.
+// ErrMoved means that the database, -wal or -shm path of an open DB now refers to a different file or to none.
+// [DB.Conn] and a connection's first [Conn.BeginRead] fail with it. Otherwise the connection would open the
+// wrong file, and could create a WAL while another process is about to restore one.
 var ErrMoved = errors.New("the database file or its WAL was moved, deleted or replaced")
 
 // Options configures [Open].
@@ -52,8 +52,10 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
-	mixed       atomic.Bool // set once Mixed has reported true
-	noConnect   atomic.Bool // set by StandStill: open no more SQLite connections
+	// mixed is set permanently once [DB.Mixed] finds that the database file was replaced while the old WAL
+	// stayed in place.
+	mixed     atomic.Bool
+	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
 
 	mu struct {
 		sync.Mutex
@@ -143,9 +145,9 @@ func (db *DB) Recover(ctx context.Context) (err error) {
 	return c.EndRead()
 }
 
-// Close closes all connections and then the files. Nothing is checkpointed, and
-// the WAL stays. No connection, Snapshot or lock may be in use. A second Close
-// does nothing.
+// Close closes all connections and then the files. With [Options.Shared], the file descriptors are kept for
+// reuse instead. Nothing is checkpointed, and the WAL stays. No connection, Snapshot or lock may be in use. A
+// second Close does nothing.
 func (db *DB) Close() error {
 	db.mu.Lock()
 	defer db.mu.Unlock()

@@ -13,7 +13,8 @@ import (
 )
 
 // Frozen holds the write lock of a database in any journal mode. Taking the lock does not change the file.
-// Readers are not affected; writers get SQLITE_BUSY until Close. A Frozen is not safe for concurrent use.
+// Readers are not affected. Writers get SQLITE_BUSY until Close or, in WAL mode, until [Frozen.SetMark]. A
+// Frozen is not safe for concurrent use.
 type Frozen struct {
 	db   *DB
 	lock *WriteLock // nil in rollback-journal mode, where db.main holds SQLite's RESERVED lock
@@ -23,9 +24,9 @@ type Frozen struct {
 // reservedByte is the byte that a writer in rollback-journal mode locks.
 const reservedByte = pendingByte + 1
 
-// Freeze opens a database in any journal mode and waits for its write lock until ctx is done. Set shared if
-// the application uses the database in this process; see [Options.Shared]. A file that is not a usable
-// database causes the same errors as in [Open].
+// Freeze opens a database in any journal mode and waits for its write lock until ctx is done. Set the shared
+// argument if the application uses the database in this process; see [Options.Shared]. A file that is not a
+// usable database causes the same errors as in [Open].
 func Freeze(ctx context.Context, path string, shared bool) (_ *Frozen, err error) {
 	f := new(Frozen)
 	switch f.db, err = Open(ctx, path, Options{Shared: shared}); {
@@ -123,8 +124,9 @@ func (f *Frozen) Stale() bool {
 	return replaced
 }
 
-// EachPage calls visit for every page and returns the page count. In WAL mode it skips the lock-byte page.
-// In rollback-journal mode it passes page 1 as it will be after conversion to WAL mode.
+// EachPage calls visit for every page and returns the page count. In WAL mode it skips the lock-byte page and
+// clears the read-only flag in the copy of page 1. In rollback-journal mode it passes page 1 as it will be
+// after conversion to WAL mode.
 func (f *Frozen) EachPage(ctx context.Context, visit func(no uint32, data []byte)) (count uint32, err error) {
 	if !f.WAL() {
 		return f.eachRollbackPage(ctx, visit)
@@ -159,8 +161,8 @@ func (f *Frozen) eachRollbackPage(ctx context.Context, visit func(no uint32, dat
 	return count, nil
 }
 
-// Mark returns the write version (byte 18 of page 1) that clients see, which shows whether the database is
-// fenced.
+// Mark returns the write version (byte 18 of page 1) that clients see. The value shows whether lsnode has made
+// the database read-only.
 func (f *Frozen) Mark() (byte, error) {
 	if f.WAL() {
 		return sqlitefile.CurrentMark(f.db.Files())
@@ -193,7 +195,8 @@ func (f *Frozen) SetMark(ctx context.Context, mark byte) error {
 	return f.db.main.Sync()
 }
 
-// commitMark appends a commit of page 1 to the WAL, which makes open connections read that page again.
+// commitMark commits a copy of page 1 with the given write version (byte 18) to the WAL. The commit makes open
+// connections reread page 1, so they notice that the database has become read-only or writable.
 func (f *Frozen) commitMark(ctx context.Context, mark byte) (err error) {
 	w := sqlitefile.NewWriter(f.db.Files())
 	if err := w.Acquire(ctx); err != nil {

@@ -58,9 +58,9 @@ func (db *DB) Replaced() (bool, error) {
 	return !same, nil
 }
 
-// Mixed reports whether the database file was replaced while the old WAL stayed in place. A client that
-// opens the path would then combine pages of the new file with pages from the old WAL. Once it has reported
-// true, Mixed keeps doing so, because removing the WAL does not undo the commits that such a client added to it.
+// Mixed reports whether the database file was replaced while the old WAL stayed in place. A client that opens
+// the path would then combine pages of the new file with pages from the old WAL. Once Mixed has reported true,
+// it keeps doing so even after the WAL is removed, because such a client may already have committed.
 func (db *DB) Mixed() bool {
 	if db.mixed.Load() {
 		return true
@@ -112,10 +112,13 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	db.Mixed() // records the mixture, which cannot be seen once the WAL is gone
+	// Record now whether the new database file lies next to the old WAL. Once the WAL is removed, Mixed can no
+	// longer detect that.
+	db.Mixed()
 	err := removeOpen(db.shm)
-	// If the new database file is empty, the application's SQLite is about to delete the old WAL itself, and
-	// fails with an I/O error if the WAL vanishes at that moment. Give it time to finish.
+	// An empty file at the path means that an application is creating a new database there. Its SQLite library
+	// then deletes the previous database's WAL itself, and fails with an I/O error if we delete the WAL at the
+	// same moment. Wait briefly until the file has content.
 	for end := time.Now().Add(emptyWait); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if st, err := os.Stat(db.path); err != nil || st.Size() > 0 {
 			break

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LockWrite acquires the database's write lock, waiting until ctx is done. It waits in the kernel's lock
-// queue, so it succeeds even against back-to-back writers. Goroutines that share the DB get the lock one at
-// a time.
+// LockWrite acquires the database's write lock, waiting until ctx is done. It blocks in the kernel instead of
+// polling, so it is woken even during a brief gap between other writers. Goroutines that share the DB get the
+// lock one at a time.
 func (db *DB) LockWrite(ctx context.Context) (*WriteLock, error) {
 	select {
 	case db.writeSem <- struct{}{}:

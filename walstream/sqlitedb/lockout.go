@@ -21,7 +21,8 @@ import (
 var ErrEmptied = errors.New("the database file was emptied")
 
 // Check returns an error if SQLite clients cannot continue with the open files: [ErrEmptied],
-// [sqlitefile.ErrWALDiffers] or [sqlitefile.ErrRevoked]. It takes no lock.
+// [sqlitefile.ErrWALDiffers] or [sqlitefile.ErrRevoked]. It also returns any error from reading the WAL. It
+// takes no lock.
 func (db *DB) Check() error {
 	if db.Emptied() {
 		return ErrEmptied
@@ -29,7 +30,7 @@ func (db *DB) Check() error {
 	return sqlitefile.CheckWAL(db.wal, db.index)
 }
 
-// Emptied reports whether the open database file is too short to hold a page.
+// Emptied reports whether the open database file is shorter than the smallest possible page, 512 bytes.
 func (db *DB) Emptied() bool {
 	st, err := db.main.Stat()
 	return err == nil && st.Size() < sqlitefile.MinPageSize
@@ -45,16 +46,16 @@ func (db *DB) AtPath() bool {
 func (db *DB) RemoveOwnWAL() error { return removeOpen(db.wal) }
 
 // Lockout keeps SQLite writers away from a file without opening it as a database, so it works whatever the
-// file, its -wal and its -shm contain. It blocks clients in WAL mode by revoking the wal-index (see
-// [sqlitefile.RevokeIndex]) and preventing SQLite from resetting the index. It blocks commits in other
-// journal modes by holding a read lock on the file. A Lockout is not safe for concurrent use.
+// file, its -wal and its -shm contain. To block clients in WAL mode, it makes the wal-index unusable (see
+// [sqlitefile.RevokeIndex]) and prevents SQLite from resetting the index. To block commits in other journal
+// modes, it holds a read lock on the file. A Lockout is not safe for concurrent use.
 type Lockout struct {
 	files *DB // a partly opened DB: only the database file, the -shm file and its mapping
 }
 
 // LockOut locks writers out of the file at path until [Lockout.Close]. It creates the -shm file if there is
-// none, and waits for an open write transaction until ctx ends. Set shared if the application uses the
-// database in this process; see [Options.Shared].
+// none. In WAL mode, it waits for an open write transaction until ctx ends. Set the shared argument if the
+// application uses the database in this process; see [Options.Shared].
 func LockOut(ctx context.Context, path string, shared bool) (*Lockout, error) {
 	db := &DB{path: path, shared: shared}
 	if err := db.lockOut(ctx); err != nil {
@@ -138,9 +139,10 @@ func (l *Lockout) Header() (sqlitefile.DBHeader, error) {
 	return sqlitefile.ParseDBHeader(b[:n])
 }
 
-// Mark durably writes the read-only mark into the locked file itself. It converts a file in another journal mode to WAL
-// mode, which SQLite cannot do once the file is read-only. The error wraps [sqlitefile.ErrNotDatabase] if the file has
-// no complete page 1.
+// Mark durably sets the read-only flag in the header of the database file, bypassing the WAL. It also converts
+// a file in another journal mode to WAL mode, which SQLite cannot do once the file is read-only. The error
+// wraps [sqlitefile.ErrNotDatabase] if the file has no valid header, or if it needs conversion and page 1 is
+// incomplete.
 func (l *Lockout) Mark() error {
 	h, err := l.Header()
 	if err == nil && h.ReadVersion < sqlitefile.MarkWAL {
@@ -154,7 +156,8 @@ func (l *Lockout) Mark() error {
 	return nil
 }
 
-// convertMarked rewrites page 1 in WAL mode and with the read-only mark.
+// convertMarked rewrites the database header in page 1, so that it declares WAL mode and makes the database
+// read-only.
 func (l *Lockout) convertMarked(pageSize uint32) error {
 	page1 := make([]byte, pageSize)
 	if _, err := l.files.main.ReadAt(page1, 0); err == io.EOF {
@@ -169,17 +172,18 @@ func (l *Lockout) convertMarked(pageSize uint32) error {
 	return err
 }
 
-// RemoveIndex unlinks the revoked -shm file. The next connection rebuilds the index from the WAL; existing connections
-// stay locked out.
+// RemoveIndex unlinks the -shm file, whose wal-index the lockout made unusable. The next connection rebuilds
+// the index from the WAL; existing connections stay locked out.
 func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shm) }
 
 // Close releases all locks and closes the files. No SQLite connection of a [DB] may be open on them.
 func (l *Lockout) Close() error { return l.files.Close() }
 
-// CheckIndex checks that the WAL matches the wal-index, like [sqlitefile.CheckWAL], for a database that
-// this process does not have open. It returns nil if no process uses the wal-index, because SQLite then
-// rebuilds it. It also returns nil if the files cannot be opened, which [Open] reports. For shared, see
-// [Options.Shared].
+// CheckIndex checks that the WAL matches the wal-index, like [sqlitefile.CheckWAL], for a database that no [DB]
+// has open. Set the shared argument if the application uses the database in this process; see [Options.Shared].
+//
+// CheckIndex returns nil if no process uses the wal-index, because SQLite then rebuilds the index. It ignores
+// errors from opening the files and leaves them for [Open] to report. A missing WAL is treated as an empty one.
 func CheckIndex(path string, shared bool) error {
 	db := &DB{path: path, shared: shared}
 	defer db.Close() // nothing is written, so a close error does not matter

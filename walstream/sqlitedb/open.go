@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Offsets of SQLite's POSIX locks in a database file. Every connection to a WAL database holds a read lock
-// on the shared range until it closes.
+// Offsets of SQLite's POSIX locks in a database file. A connection to a WAL database holds a read lock on the
+// shared range from its first read until it closes.
 const (
 	pendingByte = 0x40000000
 	sharedFirst = pendingByte + 2
@@ -81,7 +81,8 @@ func (db *DB) readHeader(size int64) error {
 // openSQLite ensures that the database is in WAL mode, converting it if convert is set, and that its -wal
 // and -shm files exist.
 func (db *DB) openSQLite(c *Conn, convert bool) error {
-	// Make SQLite read the file first, which PRAGMA journal_mode alone does not do.
+	// Make SQLite read the file before asking for its journal mode. In WAL mode, the read also creates missing
+	// -wal and -shm files.
 	if err := c.Exec("PRAGMA schema_version"); err != nil {
 		return db.refuseSQLite(err)
 	}
@@ -111,7 +112,7 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 }
 
 // openWAL opens the -wal and -shm files, which exist as long as the connection c is open. It also takes the
-// locks that prevent other connections from deleting or resetting them.
+// locks that prevent other connections from deleting those files or reinitializing the -shm file.
 func (db *DB) openWAL(c *Conn) (err error) {
 	// The connection c holds a shared lock on this range, so no process can hold an exclusive lock, and TryLock
 	// should succeed.
@@ -168,7 +169,7 @@ func (db *DB) refuseSQLite(err error) error {
 }
 
 // looksRandom reports whether b, the first 512 bytes of a file, looks encrypted. It counts the distinct byte
-// values: 512 random bytes have about 221, and text has fewer than 100.
+// values: 512 random bytes have about 221, and ASCII text has fewer than 100.
 func looksRandom(b []byte) bool {
 	var seen [256]bool
 	n := 0

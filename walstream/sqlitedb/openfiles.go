@@ -56,7 +56,9 @@ func (db *DB) closeFile(f *os.File) error {
 	err := sqlitefile.Unlock(f, 0, 0) // length 0 means the whole file
 	st, statErr := f.Stat()
 	if statErr != nil {
-		return errors.Join(err, statErr) // leak the descriptor rather than drop the application's locks
+		// Without its inode number, f cannot be kept for reuse. Do not close it, because closing any descriptor
+		// of the file would drop the application's POSIX locks.
+		return errors.Join(err, statErr)
 	}
 	retained.Lock()
 	defer retained.Unlock()

@@ -21,8 +21,9 @@ type Placing struct {
 	began, lastChange time.Time
 }
 
-// NewPlacing starts observing at most two files: the database and, if it is being replaced too, its WAL.
-// After timeout, [Placing.Ended] returns true even if the files keep changing.
+// NewPlacing starts watching files that another process is replacing, to detect when that process has finished.
+// Pass at most two files: the database and its WAL. After timeout, [Placing.Ended] returns true even if the
+// files keep changing.
 func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	now := time.Now()
 	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
@@ -62,8 +63,8 @@ func statFiles(files []string) (now [2]fileVersion) {
 // count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		// changed is the file's change time. It is zero for an empty or missing file, which thus counts as
-		// unchanged.
+		// For an empty or missing file, statFiles returns a zero change time. That time lies in 1970, so the
+		// file counts as not recently changed.
 		changed := statFiles([]string{path})[0].changed
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false
