@@ -21,7 +21,8 @@ func useStack(kb int) byte {
 
 // A goroutine's stack stays small after it runs a deep call through Apart.
 func TestApart(t *testing.T) {
-	// number of goroutines, KiB of stack that each call uses, KiB that each goroutine may keep
+	// The test starts 100 goroutines. Each makes a call that uses 200 KiB of stack, and may keep at most 32 KiB
+	// afterwards.
 	const many, need, most = 100, 200, 32
 	stacks := func() int {
 		var s runtime.MemStats

@@ -120,8 +120,9 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// If the new database file is empty, RemoveStaleWAL waits briefly before it removes the old WAL. The
-// application may be about to delete that WAL itself, and would fail if it vanished at that moment.
+// RemoveStaleWAL waits briefly before it deletes the WAL if the database file has been replaced by an empty
+// file. An application that creates a new database there is about to delete the leftover WAL itself. Its SQLite
+// fails with an I/O error if the WAL vanishes at that moment.
 func TestStaleWALBesideEmptyFile(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -144,8 +145,9 @@ func TestStaleWALBesideEmptyFile(t *testing.T) {
 	}
 }
 
-// A connection's first BeginRead returns ErrMoved if the WAL was removed after the connection was opened.
-// SQLite opens the WAL only on the first read, and would use a different file than the DB.
+// A connection's first BeginRead returns ErrMoved if the WAL was deleted after the connection was opened.
+// SQLite opens the WAL only on the first read. The connection would therefore use a new WAL, while the
+// sqlitedb.DB that created the connection still has the deleted one open.
 func TestMovedBeforeTheFirstRead(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -220,8 +222,9 @@ func TestNoConnectionIsNeeded(t *testing.T) {
 	}
 }
 
-// After HoldCheckpoints only the DB can checkpoint. Recover releases the checkpoint lock, so that it can
-// repair a torn wal-index.
+// DB.HoldCheckpoints keeps other processes from checkpointing by holding SQLite's checkpoint lock. The DB
+// itself can still checkpoint. DB.Recover releases the lock, because SQLite needs it to repair a torn
+// wal-index.
 func TestHoldCheckpoints(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -236,7 +239,9 @@ func TestHoldCheckpoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkpoint("1|")
-	for range 2 { // the DB keeps the lock after its own checkpoint
+	// The DB keeps SQLite's checkpoint lock after each of its own checkpoints, so the checkpoints of other
+	// processes stay blocked.
+	for range 2 {
 		if ran, err := db.Checkpoint(sqlitefile.AllFrames); !ran || err != nil {
 			t.Errorf("own checkpoint: %v, %v", ran, err)
 		}

@@ -47,7 +47,8 @@ func startShell(t *testing.T, path string, script ...string) {
 	}
 }
 
-// Open rejects missing, damaged, locked and other unusable files with the corresponding Reason.
+// Open rejects missing, damaged, locked and other unusable files with a Refusal error, whose Reason names the
+// problem.
 func TestRefusals(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name string, content []byte) string {
@@ -115,8 +116,9 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Whichever open call hits the descriptor limit, the error is ErrTooMany. A Refusal would make the caller
-// discard the database and fetch a new replica.
+// Open returns ErrTooMany when it runs out of file descriptors, whichever of its files hits the limit. The
+// error must not be a Refusal, the error type that means that the file is not a usable database. A caller could
+// otherwise discard a healthy replica.
 func TestTooManyFiles(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(t, path, "pragma journal_mode=wal", "create table t(a)")
@@ -193,7 +195,8 @@ func TestSymlink(t *testing.T) {
 	}
 }
 
-// A fenced replica can be opened and read, but not written.
+// A database that is fenced (marked read-only in byte 18 of its header) can be opened and read, but not
+// written.
 func TestOpenFenced(t *testing.T) {
 	path := newDatabase(t)
 	b, err := os.ReadFile(path)

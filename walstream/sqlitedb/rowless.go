@@ -20,18 +20,18 @@ var migrationTables = []string{
 	"doctrine_migration_versions",
 }
 
-// dataTablesFilter is a WHERE clause on sqlite_schema that selects the tables with application data. It
-// excludes virtual tables, which store no rows themselves and whose module may be unavailable here. It also
-// excludes SQLite's internal tables, and those FTS5 and R*Tree shadow tables that have rows even when the
-// index is empty.
+// dataTablesFilter is a WHERE clause on sqlite_schema that selects the tables that can hold application data.
+// It excludes SQLite's internal tables. It excludes virtual tables, which store no rows themselves and whose
+// module may be missing from this SQLite build. It also excludes the FTS5 and R*Tree shadow tables that hold
+// the index structure, because an empty index already has rows there.
 const dataTablesFilter = `WHERE type = 'table' AND rootpage <> 0 AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND NOT EXISTS (
 	SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND v.rootpage = 0 AND (
 		v.sql LIKE '%fts5%' AND s.name IN (v.name || '_data', v.name || '_idx', v.name || '_config') OR
 		v.sql LIKE '%rtree%' AND s.name = v.name || '_node'))`
 
 // Rowless reports whether the database has no application data, as after an application's first start. It
-// ignores the tables of migration tools, SQLite's internal tables, and the initial rows of FTS5 and R*Tree
-// indexes.
+// ignores the tables of migration tools, SQLite's internal tables, and the shadow tables that hold the
+// structure of FTS5 and R*Tree indexes.
 func (c *Conn) Rowless() (bool, error) {
 	names, err := c.queryText("SELECT coalesce(group_concat(name, char(0)), '') FROM sqlite_schema AS s " + dataTablesFilter)
 	if err != nil {
@@ -53,9 +53,9 @@ func (c *Conn) Rowless() (bool, error) {
 	return true, nil
 }
 
-// Rowless is like [Conn.Rowless] for the file at path. Unlike [Open], it accepts any journal mode. It
-// returns false if the file cannot be read. This process must not have the file open, because closing it
-// drops SQLite's locks.
+// Rowless reports whether the database at path has no application data; see [Conn.Rowless]. Unlike [Open], it
+// accepts any journal mode. It returns false if the file cannot be read. This process must not already have the
+// file open, because closing any descriptor of a file drops the process's POSIX locks on it.
 func Rowless(path string) bool {
 	c, err := dial(path, 0)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Rowless ignores migration tables and the initial rows of virtual tables, even if our SQLite lacks their
-// module.
+// Rowless reports a database as having no application data if its only rows are in migration tables or belong
+// to an empty FTS5 or R*Tree index. It works even if lsnode's SQLite build lacks the index's module.
 func TestRowless(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

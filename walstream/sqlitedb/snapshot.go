@@ -11,25 +11,29 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// chunkBytes is the size of the reads that Pages makes from the database file.
+// chunkBytes is the maximum size of one read that [Snapshot.Pages] makes from the database file.
 const chunkBytes = 1 << 20
 
-// Snapshot reads the pages of a database as of one wal-index header. It holds a read transaction until
-// Close, which protects its frames and can keep the WAL from restarting. It is not safe for concurrent use.
+// Snapshot reads the pages of a database as of one commit, which a wal-index header identifies. It holds a read
+// transaction until Close, so that the content it reads is not overwritten. That transaction can keep the WAL
+// from restarting. A Snapshot is not safe for concurrent use.
 //
-// It locates a page as SQLite does: in the newest frame up to the header's MaxFrame, otherwise in the
-// database file, otherwise as zeros. If every frame was already checkpointed when the snapshot began, its
-// read transaction may not pin the WAL. It then reads all pages from the file, which cannot change while
-// the transaction is open.
+// It locates a page as SQLite does: in the newest frame up to the header's MaxFrame, otherwise in the database
+// file, otherwise as zeros. If every frame was already checkpointed when the snapshot began, the WAL might
+// restart despite the transaction. The snapshot then reads all pages from the database file. That is safe
+// because the transaction keeps checkpoints from copying later commits into the file.
 type Snapshot struct {
 	db     *DB
 	conn   *Conn
 	header sqlitefile.IndexHeader
 	count  uint32
-	// every frame was already checkpointed when the snapshot began, so read only from the database file
+	// copied is true if every WAL frame was already checkpointed when the snapshot began. All pages are then
+	// read from the database file.
 	copied   bool
-	useIndex bool              // look up single pages in the wal-index instead of building the frames map
-	frames   map[uint32]uint32 // newest frame of each page in the WAL; built at first use, and empty if copied is set
+	useIndex bool // look up single pages in the wal-index instead of building the frames map
+	// frames maps a page number to the page's newest WAL frame in this snapshot. It is built at first use, and
+	// is empty if the WAL was fully checkpointed when the snapshot began.
+	frames map[uint32]uint32
 }
 
 // Snapshot opens a snapshot of the newest commit. It briefly takes the write lock, unless writeLocked is
@@ -62,11 +66,15 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
 // intended for reading a few pages.
 //
-// It needs no write lock because it starts the read transaction before it reads the wal-index header. That
-// transaction either keeps the WAL from restarting, or holds read lock 0 because all earlier commits are in
-// the database file. In the second case the file cannot change, and the WAL can restart only once and then
-// keeps its frames. Any header read afterwards is therefore safe to use, provided that it does not change
-// while the number of checkpointed frames is read.
+// It needs no write lock because it starts its read transaction before it reads the wal-index header. The
+// transaction protects the pages of that header in one of two ways:
+//   - It holds one of the WAL read locks 1 to 4, which keeps the WAL from restarting.
+//   - It holds read lock 0, which SQLite uses when the WAL is fully checkpointed. That lock blocks checkpoints,
+//     so the database file cannot change. The WAL can still restart, but it discards only frames that are
+//     already in the file. New frames cannot be checkpointed, so they are not discarded.
+//
+// RecentSnapshot also reads the number of checkpointed frames. It retries if the header changes meanwhile, so
+// that both values belong together.
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
@@ -104,8 +112,8 @@ func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 
 // begin starts the snapshot. The write lock must be held, so that the header cannot change.
 func (s *Snapshot) begin(ctx context.Context) error {
-	// Read the header before starting the read transaction. If the header is torn, the transaction would need
-	// the write lock to recover it, and we hold that lock.
+	// Read the wal-index header before starting the read transaction, so that a torn header is reported as an
+	// error. SQLite would try to repair it, which needs the write lock that the caller holds.
 	h, err := s.db.Header(ctx)
 	if err != nil {
 		return err
@@ -121,8 +129,9 @@ func (s *Snapshot) begin(ctx context.Context) error {
 	return err
 }
 
-// filePageCount returns the database size in pages for a WAL without commits. Like SQLite, it uses the size
-// in page 1, or the file length if an old SQLite version has left that field stale.
+// filePageCount returns the database size in pages for a WAL without commits. It uses the size stored in page
+// 1, limited to the length of the file. If an old SQLite version has left that field stale, it uses the file
+// length.
 func (db *DB) filePageCount() (uint32, error) {
 	st, err := db.main.Stat()
 	if err != nil {
@@ -171,8 +180,8 @@ func (s *Snapshot) PageSize() uint32 { return s.db.pageSize }
 // PageCount returns the size of the database in pages.
 func (s *Snapshot) PageCount() uint32 { return s.count }
 
-// ReadPage reads page number no, from 1 to PageCount, into buf, which must be one page long. Unlike Pages,
-// it leaves a read-only mark in page 1 as it is.
+// ReadPage reads the page with the given number, from 1 to PageCount, into buf, which must be one page long.
+// Unlike [Snapshot.Pages], it does not clear the read-only flag in the database header on page 1.
 func (s *Snapshot) ReadPage(no uint32, buf []byte) error {
 	if len(buf) != int(s.db.pageSize) {
 		return fmt.Errorf("read page %d into %d bytes: pages have %d", no, len(buf), s.db.pageSize)
@@ -180,8 +189,8 @@ func (s *Snapshot) ReadPage(no uint32, buf []byte) error {
 	return s.ReadPages(no, buf)
 }
 
-// ReadPages is like ReadPage, but fills buf with consecutive pages starting at first. It reads the database
-// file with a single call.
+// ReadPages is like ReadPage, but fills buf with consecutive pages, starting at the given page number. It makes
+// at most one read from the database file.
 func (s *Snapshot) ReadPages(first uint32, buf []byte) error {
 	size := int(s.db.pageSize)
 	count := len(buf) / size
@@ -225,8 +234,9 @@ func (s *Snapshot) readViaIndex(no uint32, buf []byte) error {
 	return s.readFile(no, buf)
 }
 
-// Pages returns an iterator over the pages, starting at page number first. It clears any read-only mark in
-// page 1, skips the lock-byte page, and reads the file sequentially in large chunks.
+// Pages returns an iterator over the pages, starting at the given page number. It clears the read-only flag in
+// its copy of page 1 and skips SQLite's lock-byte page. It reads the database file sequentially in large
+// chunks.
 func (s *Snapshot) Pages(first uint32) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		if err := s.mapFrames(); err != nil {
@@ -271,7 +281,7 @@ func (s *Snapshot) yieldPage(no uint32, data []byte, yield func(walstream.Page, 
 // Close ends the read transaction.
 func (s *Snapshot) Close() error { return s.conn.Close() }
 
-// mapFrames builds s.frames if it has not been built yet.
+// mapFrames builds s.frames, the map from each page to its newest WAL frame, if it has not been built yet.
 func (s *Snapshot) mapFrames() error {
 	if s.frames != nil {
 		return nil
@@ -299,8 +309,8 @@ func (s *Snapshot) readFrame(frame uint32, buf []byte) error {
 	return nil
 }
 
-// readFile fills buf from the database file, starting at page no. Data beyond the end of the file reads as
-// zeros.
+// readFile fills buf from the database file, starting at the given page number. Data beyond the end of the file
+// reads as zeros.
 func (s *Snapshot) readFile(no uint32, buf []byte) error {
 	n, err := s.db.main.ReadAt(buf, int64(no-1)*int64(s.db.pageSize))
 	if err != nil && err != io.EOF {

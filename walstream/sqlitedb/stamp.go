@@ -25,13 +25,13 @@ func (db *DB) Written() (Written, error) {
 	return Written{At: info.ModTime().UnixNano(), Size: info.Size()}, nil
 }
 
-// Touched reports whether anything other than this DB has modified the database file since the last call. It
-// is intended for replicas, to which no other process should write. It compares the file's change time and
-// size, so a chmod counts too. It returns false while this DB is checkpointing.
+// Touched reports whether anything other than this DB has modified the database file since the last call, or
+// since Open. It is intended for replicas, to which no other process should write. It compares the file's
+// change time and size, so a chmod counts as a modification. It returns false while this DB is checkpointing.
 func (db *DB) Touched() (bool, error) { return db.touched(true) }
 
-// StillTouched reports whether anything other than this DB has modified the database file since the last
-// call of [DB.Touched]. Unlike Touched, it keeps reporting the same modification. It returns false while
+// StillTouched reports whether anything other than this DB has modified the database file. It does not reset
+// that condition, so repeated calls keep returning true until [DB.Touched] resets it. It returns false while
 // this DB is checkpointing.
 func (db *DB) StillTouched() (bool, error) { return db.touched(false) }
 

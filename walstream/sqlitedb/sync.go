@@ -16,17 +16,23 @@ import (
 // not write them, so a later fsync would succeed although data is missing.
 type syncFailure struct {
 	sync.Mutex
-	err  error           // nil if no failure is outstanding
-	main bool            // an fsync of the main database file failed; this failure never clears
-	salt sqlitefile.Salt // salt of the WAL at the time of the failure, to detect a restart; zero if not known yet
+	// err is the error of the last failed fsync. It is nil if no fsync has failed, or if a WAL restart has
+	// since resolved the failure.
+	err  error
+	main bool // an fsync of the main database file failed; this failure never clears
+	// salt is the WAL's salt at the time when the fsync failed, or zero if it is not known yet. A different
+	// salt shows that the WAL has restarted since then.
+	salt sqlitefile.Salt
 }
 
 // Sync makes all commits durable in the database's own files.
 //
-// If an fsync of the WAL has failed in Sync or in [DB.Checkpoint], Sync keeps failing until the first commit
-// after a WAL restart. By then a checkpoint has copied the affected frames to the database file. After a
-// failed fsync of the database file, Sync fails for the life of this DB, because the missing data cannot be
-// identified.
+// If an fsync of the WAL has failed in Sync or in [DB.Checkpoint], some frames may be missing from the disk.
+// Sync then keeps failing until the first commit after a WAL restart. The WAL restarts only after a checkpoint
+// has copied all of its frames to the database file, so the old frames no longer matter.
+//
+// If an fsync of the database file has failed in Sync, [DB.SyncMain] or Checkpoint, Sync fails for the life of
+// this DB. The missing data cannot be identified.
 func (db *DB) Sync(ctx context.Context) error {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
@@ -73,8 +79,9 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 	if last.salt == (sqlitefile.Salt{}) {
 		last.salt = h.Salt
 	}
-	// Keep failing until the WAL has restarted and has a new frame. Until then, the frames that failed to sync
-	// are still in the file.
+	// An earlier fsync of the WAL failed, so some of its frames may be missing from the disk. Return an error
+	// until the WAL has restarted (its salt differs) and has a new commit. Only then has the new WAL replaced
+	// those frames in the file.
 	if h.Salt == last.salt || h.MaxFrame == 0 {
 		return fmt.Errorf("an earlier sync of the WAL failed (%w), and the affected frames are not rewritten; "+
 			"the error clears with the first commit after a full checkpoint (PRAGMA wal_checkpoint(RESTART))", last.err)

@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// After an fsync of the WAL fails, in Sync or in a checkpoint, Sync keeps failing until the WAL restarts.
+// After an fsync of the WAL fails, in Sync or in a checkpoint, Sync keeps failing until the WAL has restarted
+// and has a new commit.
 func TestSyncFailsOn(t *testing.T) {
 	for _, by := range []string{"sync", "checkpoint"} {
 		t.Run(by, func(t *testing.T) {

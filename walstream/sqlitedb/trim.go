@@ -22,8 +22,9 @@ import (
 const (
 	trimAfter = 100 // number of closed connections after which unused memory is returned to the OS
 	trimPause = 5 * time.Second
-	// collections is the number of garbage collections to run. Opening a database grows the goroutine's stack,
-	// and one collection at most halves a stack.
+	// collections is the number of garbage collections that are run to return memory to the operating system.
+	// Opening a database grows a goroutine's stack. Several collections are needed to shrink it again, because
+	// each one at most halves a stack.
 	collections = 3
 )
 

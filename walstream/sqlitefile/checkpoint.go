@@ -37,19 +37,19 @@ func (e *SyncError) Error() string {
 
 func (e *SyncError) Unwrap() error { return e.Err }
 
-// Checkpoint copies WAL frames up to limit into the database file. Like SQLite's PASSIVE checkpoint, it
-// copies as much as readers allow and never waits for a lock. It returns false if another checkpoint is
-// running or the wal-index needs recovery. [Index.Backfill] reports how far it got. As in SQLite, the
-// database file is synced only if the whole WAL has been copied. An error, such as a full disk, does not
-// change what readers see.
+// Checkpoint copies WAL frames up to limit into the database file. Like SQLite's PASSIVE checkpoint, it copies
+// as much as readers allow and never waits for a lock. It returns false if it cannot run because another
+// checkpoint is running or the wal-index header is invalid. [Index.Backfill] reports how far it got. As in
+// SQLite, the database file is synced only if the whole WAL has been copied. An error, such as a full disk,
+// does not change what readers see.
 //
-// f.Shm must be opened separately for checkpoints. OFD locks taken through the same open file do not
-// conflict, so read locks held through it would appear free.
+// The caller must open f.Shm separately for checkpoints. Open file description (OFD) locks on the same open
+// file do not conflict, so Checkpoint would overlook a reader that holds its lock through f.Shm.
 //
-// SQLite copies one page at a time; Checkpoint batches consecutive pages. The order of locks and syncs is
-// that of walCheckpoint in SQLite's wal.c, except that read lock 0 is acquired before the header is read.
-// This prevents a WAL that restarts between those two steps from being mistaken for the previous
-// generation.
+// SQLite copies one page at a time; Checkpoint batches consecutive pages. The order of locks and syncs is that
+// of walCheckpoint in SQLite's wal.c, except that read lock 0 is acquired before the wal-index header is read.
+// Otherwise the WAL could restart between those two steps, and Checkpoint would apply the old header to the new
+// frames.
 func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	if h, ok := f.Index.Header(); ok && f.Index.Backfill() == h.MaxFrame {
 		return true, nil
@@ -94,9 +94,10 @@ func CheckpointHeld(f Files, limit uint32) (ran bool, err error) {
 	return true, c.run()
 }
 
-// AdmitReaders initializes read mark 1 of the wal-index if it is unused. Clients without write access to
-// the -shm file can read only if a read mark is already set, and after SQLite has recovered the WAL, all
-// marks may be unused. f.Shm must be a separately opened descriptor, as for [Checkpoint].
+// AdmitReaders lets clients without write access to the -shm file read the database. Such clients need a read
+// mark that is already set in the wal-index, but all marks may be unused after SQLite has recovered the WAL.
+// AdmitReaders therefore sets read mark 1 if it is unused and not locked. f.Shm must be a separately opened
+// descriptor, as for [Checkpoint].
 func AdmitReaders(f Files) error {
 	if _, used := f.Index.ReadMark(1); used {
 		return nil
@@ -122,8 +123,9 @@ type checkpointer struct {
 // pageFrame pairs a page number with a WAL frame that holds that page.
 type pageFrame struct{ page, frame uint32 }
 
-// safeFrame returns the last frame that can be copied without affecting active readers. It advances or
-// clears the read marks that no reader holds.
+// safeFrame returns the last WAL frame that can be copied without affecting active readers. If a read mark in
+// the wal-index would limit the checkpoint but no reader holds its lock, safeFrame advances or clears that
+// mark.
 func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
@@ -153,7 +155,7 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	return safe, nil
 }
 
-// run copies the frames. It syncs the WAL before writing anything to the database file.
+// run copies the selected WAL frames into the database file. It syncs the WAL before it writes to that file.
 func (c *checkpointer) run() error {
 	pages, err := c.pagesToCopy()
 	if err != nil {
@@ -174,8 +176,8 @@ func (c *checkpointer) run() error {
 		}
 		pages = pages[n:]
 	}
-	// Truncate and sync the database file only if the whole WAL was copied. If frames remain, a later commit
-	// may have grown the database, so the size in our header may be too small.
+	// Truncate and sync the database file only if the whole WAL was copied. Otherwise a commit made during this
+	// checkpoint may have grown the database beyond the size in c.header.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
 			if err := c.writeStamped(func() error { return c.Main.Truncate(want) }); err != nil {
@@ -190,9 +192,9 @@ func (c *checkpointer) run() error {
 	return nil
 }
 
-// pagesToCopy returns the pages to checkpoint, in ascending order: those whose newest frame is in (c.from,
-// c.to] and that are within the database's size. A page with a later frame can be skipped, because new
-// readers read it from that frame.
+// pagesToCopy returns the pages to checkpoint, in ascending order. It selects the pages whose newest WAL frame
+// is in the range (c.from, c.to], and omits those beyond the end of the database. A page with a frame after
+// c.to can be skipped, because new readers get the page from that frame.
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	pages := make([]pageFrame, 0, c.header.MaxFrame-c.from)
 	for frame := c.from + 1; frame <= c.header.MaxFrame; frame++ {
@@ -209,8 +211,8 @@ func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	return slices.DeleteFunc(pages, func(p pageFrame) bool { return p.frame > c.to || p.page > c.header.PageCount }), nil
 }
 
-// reserve preallocates space for the pages that the checkpoint will add, and returns the file's current
-// size. It ignores allocation errors, because a full disk also fails the later writes.
+// reserve returns the size of the database file, and preallocates space if the file must grow by at least
+// reserveBytes. It ignores allocation errors, because a full disk also fails the later writes.
 func (c *checkpointer) reserve() (int64, error) {
 	st, err := c.Main.Stat()
 	if err != nil {

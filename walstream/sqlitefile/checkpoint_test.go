@@ -116,7 +116,8 @@ func TestCheckpoint(t *testing.T) {
 			}
 			var readers []*longReader
 			full, partial := 0, 0
-			// Readers can block every full checkpoint, so continue until both full and partial ones have occurred.
+			// Open readers can prevent full checkpoints for many steps. Continue for up to 500 steps, until two
+			// full and two partial checkpoints have occurred.
 			for step := 0; step < 30 || step < 500 && (full < 2 || partial < 2); step++ {
 				if len(readers) < 3 && rnd.IntN(4) == 0 {
 					readers = append(readers, f.startReader(t))

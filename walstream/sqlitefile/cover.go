@@ -7,10 +7,11 @@ import (
 	"fmt"
 )
 
-// Cover finds pages that were checkpointed and then overwritten in the database file by another process, and
-// adds their WAL images to the current transaction. Readers may still see the correct content in the WAL, but
-// the overwritten content would become visible when the WAL restarts. Rewriting the pages makes the next
-// checkpoint repair the file. Cover returns the number of pages added.
+// Cover repairs checkpointed pages that another process has overwritten in the database file. It compares each
+// checkpointed page in the WAL with the file, and adds the WAL's version to the current transaction if they
+// differ. After the caller commits, the next checkpoint writes the correct content to the file. Without this
+// repair, the damage would become visible at the latest when the WAL restarts. Cover returns the number of
+// pages added.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {

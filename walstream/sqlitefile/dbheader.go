@@ -14,7 +14,7 @@ const DBHeaderSize = 100
 // read-only if its write version is above 2 and its read version is supported.
 const (
 	MarkWAL    byte = 2  // an ordinary database in WAL mode
-	MarkFenced byte = 76 // a fenced, read-only database: 'L'
+	MarkFenced byte = 76 // a database that lsnode has made read-only; 76 is ASCII 'L'
 )
 
 const (
@@ -31,11 +31,11 @@ const (
 	MaxPageSize = 65536
 )
 
-// ErrNotDatabase is wrapped by errors from [ParseDBHeader] when the bytes are not a SQLite header: the file
-// is of another kind, or encrypted.
+// ErrNotDatabase is wrapped by errors from [ParseDBHeader] when the bytes are not a valid SQLite header. The
+// file is then of another kind, encrypted or damaged.
 var ErrNotDatabase = errors.New("not a SQLite database, or an encrypted one")
 
-// DBHeader holds the fields of the database header on page 1 that lsnode uses.
+// DBHeader holds selected fields of the database header on page 1.
 type DBHeader struct {
 	PageSize      uint32 // bytes; a power of two, 512..65536
 	WriteVersion  byte   // 1: rollback journal, 2: WAL, higher: read-only
@@ -84,8 +84,8 @@ func ValidPageSize(size uint32) bool {
 	return size >= MinPageSize && size <= MaxPageSize && size&(size-1) == 0
 }
 
-// Mark returns the write version in byte 18 of page 1: [MarkWAL], [MarkFenced], or a value that another
-// program wrote. It returns 0 if page1 is too short.
+// Mark returns the write version in byte 18 of page 1. It is normally [MarkWAL] for a writable database in WAL
+// mode, or [MarkFenced] for one that lsnode has made read-only. Mark returns 0 if page1 is too short.
 func Mark(page1 []byte) byte {
 	if len(page1) <= offWriteVersion {
 		return 0
@@ -93,8 +93,8 @@ func Mark(page1 []byte) byte {
 	return page1[offWriteVersion]
 }
 
-// SetMark sets byte 18 of page 1 in place, and updates the page's trailing checksum if it has one. It does
-// nothing if page1 is too short.
+// SetMark sets the write version (byte 18) of page 1 in place. If the page ends in a valid checksum of SQLite's
+// cksumvfs extension, SetMark updates that checksum. It does nothing if page1 is too short.
 func SetMark(page1 []byte, mark byte) {
 	if len(page1) > offWriteVersion && page1[offWriteVersion] != mark {
 		editPage1(page1, func() { page1[offWriteVersion] = mark })
@@ -125,8 +125,8 @@ func WriteMark(w io.WriterAt, mark byte) error {
 	return err
 }
 
-// Normalise sets the write version (byte 18) of page 1 to [MarkWAL] in place, which clears any read-only
-// mark. Page 1 is hashed, logged and shipped in this form.
+// Normalise makes page 1 writable in place, by setting its write version (byte 18) to [MarkWAL]. Page 1 is
+// hashed, logged and replicated in this form, so that a read-only replica and its primary have the same page.
 func Normalise(page1 []byte) { SetMark(page1, MarkWAL) }
 
 // LockBytePage returns the number of the page that contains SQLite's lock bytes, at offset 1 GiB. That page

@@ -36,10 +36,10 @@ const (
 	readMarkUnused = 0xffffffff
 )
 
-// ReadLocks is the number of read locks, and of read marks.
+// ReadLocks is the number of read locks in SQLite's wal-index. Each has one read mark.
 const ReadLocks = 5
 
-// ErrIndexClosed is returned by those [Index] methods that return an error, if they are called after Close.
+// ErrIndexClosed reports that an [Index] was used after Close.
 var ErrIndexClosed = errors.New("wal-index is closed")
 
 // IndexHeader is the wal-index header, which describes the committed state. It is comparable: equal headers
@@ -51,7 +51,7 @@ type IndexHeader struct {
 	BigEndian bool   // the WAL's checksums use big-endian byte order
 	PageSize  uint32 // 0 in an index that has seen no frame yet
 	MaxFrame  uint32 // the last committed frame; 0: the WAL is empty
-	PageCount uint32 // database size in pages; valid only if MaxFrame is not 0
+	PageCount uint32 // database size in pages; can be 0 if the WAL is empty
 	Cksum     Cksum  // checksum of frame MaxFrame
 	Salt      Salt   // identifies the current WAL; changes at each restart
 }
@@ -59,9 +59,9 @@ type IndexHeader struct {
 // block is one 32 KiB block of the wal-index, as native-endian words.
 type block [blockWords]uint32
 
-// head is the first 4 KiB of the wal-index, the only part that is accessed while a database is idle. It has
-// its own small mapping to save memory: with a larger mapping, the kernel would also load the surrounding
-// memory pages.
+// head is the first 4 KiB of the wal-index, the only part that is accessed while a database is idle. It is
+// mapped separately to save memory. On a page fault, Linux also makes neighboring parts of the same mapping
+// resident, so reading through a larger mapping would use more than 4 KiB.
 type head [headSize / 4]uint32
 
 const headSize = 4096
@@ -76,20 +76,23 @@ const headSize = 4096
 // between the two copies of the header. A reader that sees a new header therefore also sees the frames,
 // page numbers and hash slots that it refers to.
 type Index struct {
-	shm    *os.File
-	unit   int        // bytes per mapping: one block, or one OS page if that is larger
+	shm *os.File
+	// unit is the size in bytes of each mapping of wal-index blocks. It is 32 KiB, the size of one block, or
+	// the OS page size if that is larger.
+	unit   int
 	mu     sync.Mutex // held while adding mappings
 	head   atomic.Pointer[head]
 	blocks atomic.Pointer[[]*block]
 }
 
-// MapIndex maps the -shm file of a database. While the Index is in use, the caller must keep shm open and
-// either hold a lock on the byte [LockDMS] or keep a SQLite connection open. Otherwise SQLite may truncate
-// the file, and [Index.Header] then reports an invalid header.
+// MapIndex maps the -shm file of a database. While the Index is in use, the caller must keep shm open. The
+// caller must also hold a lock on the byte [LockDMS] or keep a SQLite connection open, which tells SQLite that
+// the file is in use. Otherwise SQLite may truncate the file, and [Index.Header] then reports an invalid
+// header.
 func MapIndex(shm *os.File) (*Index, error) { return mapIndex(shm, os.Getpagesize()) }
 
-// mapIndex maps the -shm file for a given OS page size. With 64 KiB pages, as on some ARM kernels, one page
-// holds two blocks, and the file grows by whole OS pages, as it does in SQLite.
+// mapIndex maps the -shm file for a given OS page size. With 64 KiB pages, as on some ARM kernels, one OS page
+// holds two 32 KiB blocks of the wal-index. The file then grows by whole OS pages, as it does in SQLite.
 func mapIndex(shm *os.File, pageSize int) (*Index, error) {
 	x := &Index{shm: shm, unit: max(blockSize, pageSize)}
 	x.blocks.Store(&[]*block{})
@@ -114,7 +117,7 @@ func (x *Index) Rest() error {
 	return nil
 }
 
-// mappings returns the memory regions behind blocks, one per mmap call.
+// mappings returns the memory regions that contain the given wal-index blocks, one region per mmap call.
 func (x *Index) mappings(blocks []*block) (all [][]byte) {
 	for i := 0; i < len(blocks); i += x.unit / blockSize {
 		all = append(all, unsafe.Slice((*byte)(unsafe.Pointer(blocks[i])), x.unit))
@@ -173,7 +176,8 @@ func (x *Index) mapHead() (*head, error) {
 	return h, nil
 }
 
-// block returns block n, extending the mapping if necessary. It returns nil, nil if the file is too short.
+// block returns the 32 KiB block n of the wal-index, extending the mapping if necessary. It returns nil, nil if
+// the file is too short.
 func (x *Index) block(n int) (*block, error) {
 	p := x.blocks.Load()
 	if p == nil {
@@ -191,7 +195,7 @@ func (x *Index) block(n int) (*block, error) {
 	if err := unix.Fstat(int(x.shm.Fd()), &st); err != nil {
 		return nil, fmt.Errorf("map wal-index: stat: %w", err)
 	}
-	// The slice is copy-on-write, because other goroutines read it without the lock.
+	// The slice of blocks is copy-on-write, because other goroutines read it without holding x.mu.
 	for have := *p; len(have) <= n && int64(len(have))*blockSize+int64(x.unit) <= st.Size; {
 		mem, err := unix.Mmap(int(x.shm.Fd()), int64(len(have))*blockSize, x.unit,
 			unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
@@ -211,10 +215,10 @@ func (x *Index) block(n int) (*block, error) {
 	return nil, nil
 }
 
-// Header reads the wal-index header. ok is false if the two copies differ, the checksum is wrong, or the
-// index is uninitialized or cannot be mapped. A writer may be updating the header, or may have died while
-// doing so, so the caller should retry. If the header is still invalid while the caller holds the write
-// lock, SQLite must recover the index.
+// Header reads the wal-index header, which is stored twice. ok is false if the two copies differ, the checksum
+// is wrong, or the index is uninitialized or cannot be mapped. The caller should then retry, because a writer
+// may be updating the header. If the header is still invalid while the caller holds the write lock, SQLite must
+// recover the index.
 func (x *Index) Header() (h IndexHeader, ok bool) {
 	defer recoverFault(debug.SetPanicOnFault(true), nil)
 	b, err := x.mapHead()
@@ -279,9 +283,9 @@ func (x *Index) PageNo(frame uint32) uint32 {
 	return atomic.LoadUint32(&b[pageWord(n, idx)])
 }
 
-// Lookup returns the newest frame up to maxFrame that contains the page, or 0 if the page must be read from
-// the database file. The caller must hold a read transaction or the write lock, so that the WAL cannot
-// restart.
+// Lookup returns the newest frame up to maxFrame that contains the page, or 0 if the page must be read from the
+// database file. A WAL restart invalidates the result. The caller must therefore prevent a restart, for example
+// with the write lock, or check afterwards that none has happened.
 func (x *Index) Lookup(page, maxFrame uint32) (frame uint32, err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if page == 0 || maxFrame == 0 {
@@ -323,7 +327,8 @@ func lookupBlock(b *block, n int, page, maxFrame uint32) (frame uint32, err erro
 	return 0, fmt.Errorf("look up page %d: hash table of wal-index block %d has no empty slot", page, n)
 }
 
-// frameBlock returns the block that indexes a frame, and the frame's 1-based index within that block.
+// frameBlock returns the number of the wal-index block that covers a WAL frame, and the frame's 1-based index
+// within that block.
 func frameBlock(frame uint32) (n int, idx uint32) {
 	if frame <= firstFrames {
 		return 0, frame
@@ -332,7 +337,7 @@ func frameBlock(frame uint32) (n int, idx uint32) {
 	return n, frame - blockZero(n)
 }
 
-// blockZero returns the number of the frame before the first one in block n.
+// blockZero returns the number of the WAL frame that precedes the first frame in block n of the wal-index.
 func blockZero(n int) uint32 {
 	if n == 0 {
 		return 0
@@ -340,8 +345,8 @@ func blockZero(n int) uint32 {
 	return firstFrames + uint32(n-1)*blockFrames
 }
 
-// pageWord returns where block n stores the page number of its idx-th frame (counting from 1), as a word
-// index.
+// pageWord returns the index of the word in wal-index block n that holds the page number of the block's idx-th
+// frame. Frames are counted from 1.
 func pageWord(n int, idx uint32) uint32 {
 	if n == 0 {
 		return (indexHeaderSize/4 + idx - 1) % blockWords

@@ -17,9 +17,8 @@ import (
 // slot. It corresponds to SQLITE_CORRUPT.
 var errIndexDamaged = errors.New("wal-index is damaged")
 
-// The methods in this file modify the wal-index. The caller holds the write lock and, for restart, also the
-// checkpoint lock and read locks 1 to 4. The fields that a checkpoint updates are protected by their own
-// locks.
+// The methods in this file modify the wal-index. Unless a method names another lock, the caller holds the write
+// lock. To call the restart method, the caller also holds the checkpoint lock and read locks 1 to 4.
 
 // publish makes a header visible to readers. The wal-index stores the header twice. publish writes the
 // second copy and then the first, so a reader that finds them equal knows that both are complete.
@@ -42,12 +41,13 @@ func (x *Index) publish(h IndexHeader) (err error) {
 	return nil
 }
 
-// restart publishes the header of a restarted WAL, and resets the read marks and the backfill count (the
-// number of checkpointed frames).
+// restart publishes the wal-index header of a restarted WAL. It also resets the read marks and the number of
+// checkpointed frames.
 //
-// It resets the count first: if the process dies before publishing the header, the frames are merely
-// checkpointed again. SQLite resets the count last, so a crash in between leaves a count that hides the first
-// frames of the new WAL; see fixBackfill.
+// It resets that number before it publishes the header. If the process dies between the two steps, the old
+// frames are merely checkpointed again. SQLite uses the opposite order. If SQLite dies between the steps, the
+// first frames of the new WAL wrongly count as checkpointed, so readers ignore them. fixBackfill repairs that
+// state.
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)
@@ -69,8 +69,8 @@ func (x *Index) restart(h IndexHeader) (err error) {
 	return nil
 }
 
-// fixBackfill resets the count of checkpointed frames if it exceeds maxFrame, the header's MaxFrame. A
-// SQLite writer that dies during a WAL restart leaves such a count.
+// fixBackfill resets the number of checkpointed frames if it exceeds maxFrame, the number of committed frames
+// in the WAL. That state arises when a SQLite writer dies during a WAL restart.
 func (x *Index) fixBackfill(maxFrame uint32) {
 	if x.Backfill() > maxFrame {
 		x.setWord(wordBackfill, 0)
@@ -89,8 +89,9 @@ func (x *Index) setWord(i int, v uint32) {
 	}
 }
 
-// grow extends the file to cover the given frame. It writes zeros rather than creating a hole, so that a
-// full disk causes an error here instead of a SIGBUS in every process that reads the database.
+// grow extends the -shm file so that the wal-index has room for the given frame. It writes zeros rather than
+// creating a hole. A full disk then causes an error here, instead of a SIGBUS in a process that accesses the
+// mapping.
 func (x *Index) grow(frame uint32) error {
 	n, _ := frameBlock(frame)
 	if b, err := x.block(n); b != nil || err != nil {
@@ -143,8 +144,9 @@ func (x *Index) add(frame, page uint32) (err error) {
 	return nil
 }
 
-// cleanup removes the entries for frames after maxFrame, left by a writer that died or by an aborted
-// transaction. Later blocks are cleared when their first frame is added.
+// cleanup removes wal-index entries for frames after maxFrame, left by a writer that died or by an aborted
+// transaction. It changes only the block that contains maxFrame. Each later block is cleared when its first
+// frame is added.
 func (x *Index) cleanup(maxFrame uint32) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	if maxFrame == 0 {

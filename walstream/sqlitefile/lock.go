@@ -11,22 +11,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The lock bytes in the -shm file.
+// These constants are the offsets of SQLite's lock bytes in the -shm file.
 const (
 	LockWrite      = 120 // held by the single writer
 	LockCheckpoint = 121 // held by the single checkpointer
 	LockRecover    = 122 // held while the index is rebuilt
 	lockRead0      = 123
-	LockDMS        = 128 // "dead man switch": every user of the -shm file holds a shared lock on this byte
+	LockDMS        = 128 // "dead man switch": SQLite holds a shared lock on it while using the -shm file
 )
 
-// LockRead returns the offset of read lock i (0 to 4). Readers holding lock 0 ignore the WAL; readers
-// holding lock i > 0 read the WAL up to read mark i.
+// LockRead returns the offset of read lock i (0 to 4) in the -shm file. Readers that hold lock 0 ignore the
+// WAL. Readers that hold another lock use the WAL, and checkpoints do not go beyond the frame in that lock's
+// read mark.
 func LockRead(i int) int64 { return lockRead0 + int64(i) }
 
-// TryLock acquires an OFD lock on n bytes starting at off. It returns false if there is a conflicting lock;
-// users of the same *os.File never conflict. A lock that shm already holds on the range is upgraded or
-// downgraded.
+// TryLock acquires an open file description (OFD) lock on n bytes starting at the given offset. It returns
+// false if there is a conflicting lock; users of the same *os.File never conflict. A lock that shm already
+// holds on the range is upgraded or downgraded.
 func TryLock(shm *os.File, off, n int64, exclusive bool) (bool, error) {
 	err := fcntl(shm, unix.F_OFD_SETLK, flock(off, n, exclusive))
 	switch {
@@ -38,9 +39,9 @@ func TryLock(shm *os.File, off, n int64, exclusive bool) (bool, error) {
 	return false, fmt.Errorf("lock byte %d of %s: %w", off, shm.Name(), err)
 }
 
-// TryLockMain acquires all of SQLite's lock bytes in the database file exclusively, as an OFD lock. It
-// returns false if any reader or writer, in any journal mode, holds one of them. Closing main releases the
-// lock.
+// TryLockMain acquires all of SQLite's lock bytes in the database file exclusively, as an open file description
+// (OFD) lock. It returns false if any reader or writer, in any journal mode, holds one of them. Closing the
+// file releases the lock.
 func TryLockMain(main *os.File) (bool, error) {
 	const pendingReservedShared = 1 + 1 + 510
 	return TryLock(main, pendingByte, pendingReservedShared, true)

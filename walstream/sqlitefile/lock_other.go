@@ -8,7 +8,8 @@ import (
 	"os"
 )
 
-// Offsets of the lock bytes in the -shm file that a restore tests to find out whether a database is in use.
+// LockWrite and LockDMS are the offsets of the first and last of SQLite's lock bytes in the -shm file. A
+// restore from the archive tries to lock that range to find out whether the database is in use.
 const (
 	LockWrite = 120
 	LockDMS   = 128

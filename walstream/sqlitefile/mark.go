@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CurrentMark returns the write version (byte 18 of page 1) as of the latest commit, which shows whether
-// the database is fenced. It takes no lock, so it can be called at any time, even while other processes
-// write.
+// CurrentMark returns the write version (byte 18 of page 1) as of the latest commit. A value above [MarkWAL],
+// such as [MarkFenced], makes SQLite treat the database as read-only. CurrentMark takes no lock and can be
+// called while other processes write.
 func CurrentMark(f Files) (byte, error) {
 	b, err := currentHeader(f)
 	if err != nil {
@@ -45,8 +45,11 @@ func FileMark(f Files) (byte, error) {
 }
 
 // MarkFile sets the write version (byte 18 of page 1) in the database file itself, and syncs the file. The
-// WAL must either contain a newer image of page 1 or agree with the new value. The caller holds the
-// checkpoint lock.
+// caller holds the checkpoint lock.
+//
+// MarkFile bypasses the WAL, so open connections do not notice the write. It must therefore not change what
+// they see: either a newer page 1 in the WAL hides the one in the file, or the latest commit already has this
+// write version.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -64,12 +67,14 @@ func MarkFile(f Files, mark byte) error {
 	return nil
 }
 
-// Stray reports whether the WAL belongs to a different database file. That is the case if all of these
-// hold:
+// Stray reports whether the WAL is left over from another database file, as when a file was copied over a
+// read-only replica. It returns true if all of these hold:
 //
-//   - The newest page 1 in the WAL is marked read-only.
-//   - Page 1 in the file is not marked.
-//   - Page 1 in the file matches no image of page 1 in the WAL, ignoring the mark.
+//   - The newest page 1 in the WAL has the read-only flag (a write version above [MarkWAL]), so the WAL comes
+//     from a read-only database.
+//   - Page 1 in the database file lacks that flag.
+//   - Page 1 in the file matches no version of page 1 in the WAL, even if the flag is ignored. The file is
+//     therefore not just waiting for a checkpoint to set the flag.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {
@@ -110,8 +115,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 		if err != nil {
 			return b, err
 		}
-		// Committed frames are overwritten only after a WAL restart. If the WAL restarted during the read, the
-		// bytes may be garbage, so retry.
+		// Return the bytes only if the WAL has not restarted while they were read, that is, if its salt is
+		// unchanged. After a restart, new commits overwrite the old frames, so the bytes could be garbage.
 		if now, ok := f.Index.Header(); same && ok && now.Salt == h.Salt {
 			return b, nil
 		}
@@ -119,8 +124,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 	return b, ErrTornIndex
 }
 
-// headerAt reads the database header as of the wal-index header h. same is false if the frame with page 1
-// is gone or has been reused, normally because the WAL has restarted.
+// headerAt reads the database header as of the wal-index header h. Its boolean result is false if the WAL frame
+// with page 1 is gone or has been reused, normally because the WAL has restarted.
 func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err error) {
 	frame, err := f.Index.Lookup(1, h.MaxFrame)
 	if err != nil {
@@ -132,7 +137,8 @@ func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err erro
 	}
 	var raw [FrameHeaderSize + DBHeaderSize]byte
 	if _, err := f.Wal.ReadAt(raw[:], FrameOffset(frame, f.PageSize)); err != nil {
-		// The WAL was truncated by a restart, or is damaged. The caller retries with a fresh header.
+		// EOF means that the WAL was truncated by a restart, or is damaged. The caller retries with a fresh
+		// wal-index header.
 		if errors.Is(err, io.EOF) {
 			return b, false, nil
 		}

@@ -23,8 +23,8 @@ func parsePageChecksum(b []byte) Cksum {
 	return Cksum{binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:])}
 }
 
-// editPage1 calls change, which modifies page1, and then updates the page's trailing checksum if it was
-// valid before.
+// editPage1 runs the change callback, which modifies page1. If the page ended in a valid checksum of SQLite's
+// cksumvfs extension, editPage1 then updates that checksum.
 func editPage1(page1 []byte, change func()) {
 	checked := Checked(page1)
 	change()

@@ -13,11 +13,13 @@ import (
 // savepoint. Readers see these frames because they use the wal-index. Recovery validates the frames
 // themselves, so it treats the WAL as ending before them.
 
-// Unsealed reports whether a committed frame lacks its salts and checksum.
+// Unsealed reports whether the frame's salts are zero. SQLite up to 3.49 can commit such frames, which also
+// lack their checksum.
 func (f FrameHeader) Unsealed() bool { return f.Salt == Salt{} }
 
-// HasUnsealed reports whether any frame up to h.MaxFrame lacks its salts and checksum. The caller must
-// prevent the WAL from restarting.
+// HasUnsealed reports whether any WAL frame up to h.MaxFrame lacks its salts and checksum. SQLite up to 3.49
+// can commit such frames, and crash recovery would discard them. The caller must prevent the WAL from
+// restarting.
 func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	first, err := (&Writer{f: f, hdr: h}).firstUnsealed()
 	if err != nil {
@@ -26,8 +28,9 @@ func HasUnsealed(f Files, h IndexHeader) (bool, error) {
 	return first != 0, nil
 }
 
-// Reseal writes the correct salts and checksums to the committed frames that SQLite left without them, and
-// updates the checksums of all later frames. Readers are not affected. The caller holds the write lock
+// Reseal repairs committed WAL frames that lack their salts and checksums, so that crash recovery does not
+// discard them. SQLite up to 3.49 can write such frames after a partial rollback in a large transaction. Reseal
+// also updates the checksums of all later frames. Readers are not affected. The caller holds the write lock
 // through f.Shm, and Reseal does not release it.
 func Reseal(f Files) error {
 	h, ok := f.Index.Header()
@@ -50,9 +53,10 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Publish the wal-index header with the new checksum first, and then rewrite the frames from last to first.
-	// If the process dies midway, the earliest frame still lacks its salts, so the repair can be repeated from
-	// there.
+	// Fill in the salts and checksums that SQLite omitted, in an order that survives a crash. Publish the
+	// wal-index header with the new checksum first, and then rewrite the frame headers from last to first. If
+	// the process dies midway, the earliest frame still lacks its salts, so the next call starts again from
+	// that frame.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {
@@ -83,7 +87,8 @@ func (w *Writer) firstUnsealed() (uint32, error) {
 	return 0, nil
 }
 
-// checksumsFrom computes the checksums of the committed frames from first onward.
+// checksumsFrom computes the checksums of the committed WAL frames, from the given frame number to the last
+// frame.
 func (w *Writer) checksumsFrom(first uint32) (all []Cksum, err error) {
 	var last Cksum
 	if first > 1 {

@@ -13,17 +13,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Restart resets the WAL so that the next transaction starts at its first frame. It returns false if the
-// WAL is not fully checkpointed or a reader still needs it. It waits for a running checkpoint and for
-// readers holding read locks 1 to 4 until ctx is done. As long as nothing is appended, new readers use read
-// lock 0, which does not block a restart.
+// Restart resets the WAL so that the next transaction starts at its first frame. If the WAL is already empty,
+// it does nothing and returns true. It returns false if the WAL is not fully checkpointed or a reader still
+// needs it. Until ctx is done, it waits for a running checkpoint and for readers that hold read locks 1 to 4.
+// As long as nothing is appended, new readers use read lock 0, which does not block a restart.
 //
-// The caller must hold the write lock, have synced the database file and have no transaction in progress. A
-// -wal file longer than keep bytes is truncated to zero.
+// The caller must hold the write lock, have synced the database file and have no transaction in progress. The
+// keep argument is a size in bytes: a longer -wal file is truncated to zero.
 //
-// Like SQLite's TRUNCATE checkpoint, Restart acquires the checkpoint lock, verifies that all frames are
-// copied and acquires read locks 1 to 4. It then publishes the header of an empty WAL with new salts,
-// resets the read marks and truncates the file.
+// Like SQLite's TRUNCATE checkpoint, Restart acquires the checkpoint lock, verifies that all frames are copied
+// and acquires read locks 1 to 4. It then publishes the header of an empty WAL with new salts, resets the read
+// marks and truncates the file.
 func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error) {
 	if !w.held || w.dirty || len(w.pages) > 0 {
 		return false, errors.New("restart WAL: write lock not held, or in a transaction")
@@ -31,8 +31,8 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 	if w.hdr.MaxFrame == 0 {
 		return true, nil
 	}
-	// Without the checkpoint lock, a checkpoint that an older SQLite version started before the restart could
-	// continue afterwards and copy frames of the restarted WAL.
+	// Take the checkpoint lock, so that no checkpoint is running while the WAL restarts. In older SQLite
+	// versions, a running checkpoint could miss the restart and mistake the new frames for the old ones.
 	if ok, err := lockWithin(ctx, w.f.Shm, LockCheckpoint, 1); err != nil || !ok {
 		return false, err
 	}
@@ -63,7 +63,8 @@ func lockWithin(ctx context.Context, shm *os.File, off, n int64) (bool, error) {
 	return err == nil, err
 }
 
-// truncateWAL truncates the logically empty WAL file if it is longer than keep bytes.
+// truncateWAL truncates the -wal file to zero if it is longer than the given number of bytes. The WAL must
+// contain no committed frames.
 func (w *Writer) truncateWAL(keep int64) error {
 	st, err := w.f.Wal.Stat()
 	if err != nil {

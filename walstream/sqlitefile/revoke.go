@@ -13,7 +13,7 @@ import (
 // revokedVersion is a wal-index version that no SQLite release knows.
 const revokedVersion = 0x4c534e00 // "LSN\0"
 
-// ErrRevoked is wrapped by errors about a wal-index that [RevokeIndex] has revoked.
+// ErrRevoked means that [RevokeIndex] has made the wal-index unusable for SQLite clients.
 var ErrRevoked = errors.New("the wal-index is revoked: SQLite clients can neither read nor write through it")
 
 // RevokeIndex makes a wal-index unusable for SQLite by giving its header an unknown version. Every connection
@@ -29,7 +29,8 @@ func RevokeIndex(shm *os.File, x *Index) error {
 	w := encodeIndexHeader(h, revokedVersion)
 	b, err := binary.Append(nil, binary.NativeEndian, [2][headerWords]uint32{w, w})
 	if err == nil {
-		_, err = shm.WriteAt(b, 0) // Use a write call, because accessing the mapping faults if the file was truncated.
+		// Use a write system call, because accessing the memory mapping faults if the file was truncated.
+		_, err = shm.WriteAt(b, 0)
 	}
 	if err != nil {
 		return fmt.Errorf("revoke wal-index %s: %w", shm.Name(), err)
@@ -37,16 +38,17 @@ func RevokeIndex(shm *os.File, x *Index) error {
 	return nil
 }
 
-// Revoked reports whether [RevokeIndex] has revoked the index.
+// Revoked reports whether [RevokeIndex] has made the wal-index unusable for SQLite clients.
 func (x *Index) Revoked() bool {
 	h, ok := x.Header()
 	return ok && h.Version == revokedVersion
 }
 
-// CheckWAL returns [ErrRevoked] if the index is revoked, and [ErrWALDiffers] if wal lacks frames that
-// readers need according to the index. It checks only the first and the last frame that are not
-// checkpointed yet, and returns any error from reading them. A nil wal stands for a missing file. CheckWAL
-// takes no lock and is safe while others write; a torn header is not an error.
+// CheckWAL checks that the -wal file has the frames that readers need according to the wal-index. Its error
+// wraps [ErrWALDiffers] if a frame is missing or does not match, and is [ErrRevoked] if [RevokeIndex] has
+// disabled the index. Of the frames that are not checkpointed yet, it reads only the first and the last. A nil
+// wal stands for a missing file. CheckWAL takes no lock and is safe while others write; a torn header is not an
+// error.
 func CheckWAL(wal *os.File, x *Index) error {
 	h, ok := x.Header()
 	if ok && h.Version == revokedVersion {

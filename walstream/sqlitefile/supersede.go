@@ -22,26 +22,27 @@ const (
 	offVersionValid  = 92
 )
 
-// RenewSchema clears any read-only mark in page 1 and advances its schema cookie by a large random amount. A
-// connection reloads its cached schema when it sees a different cookie.
+// RenewSchema makes SQLite connections reload their cached schema, by advancing the schema cookie in page 1 by
+// a large random amount. It also clears the page's read-only flag.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		// minimum advance; more than the number of schema changes that a failover can plausibly discard
+		// The cookie advances by at least this amount, which is more than the number of schema changes that a
+		// failover can plausibly discard.
 		const far = 1 << 20
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)
 	})
 }
 
-// Supersede modifies page1, which comes from an earlier state of the database, so that it can be committed
-// on top of the current page 1, passed as present. It advances the change counter and schema cookie beyond
-// their values in both pages.
+// Supersede prepares page 1 of an earlier state of the database to be committed on top of the current state. It
+// modifies page1 in place; the present argument is the current page 1. It advances the change counter and
+// schema cookie beyond their values in both pages, and clears the read-only flag.
 //
 // A connection caches the schema until the cookie changes. If the old cookie were restored, later schema
-// changes would reuse values that a connection may have seen with a different schema, and that connection
-// would write using its stale schema. (See Database File Format, 1.3.7 and 1.3.9.)
+// changes would reuse cookie values. A connection that had seen such a value with a different schema would then
+// write using its stale schema. (See Database File Format, 1.3.7 and 1.3.9.)
 //
 // The error wraps [ErrIncompatible] if the page size, reserved bytes or text encoding differ, and
 // [ErrNotDatabase] if a header is invalid.

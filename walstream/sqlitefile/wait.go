@@ -26,12 +26,12 @@ import (
 // }
 import "C"
 
-// Lock is like [TryLock] but blocks until the lock is granted. It waits in the kernel's queue, so it is
-// woken as soon as the holder releases the lock and is not starved by processes that poll. If ctx is done
-// first, Lock returns ctx's error without holding the lock.
+// Lock is like [TryLock] but blocks until the lock is granted. It waits in the kernel instead of polling, so it
+// is woken as soon as the holder releases the lock. If ctx is done first, Lock returns ctx's error without
+// holding the lock.
 //
-// The wait is interrupted with the signal SIGRTMIN+13, for which Lock installs its own handler, because the
-// Go runtime's handlers make the kernel restart the system call.
+// Lock interrupts the wait with the signal SIGRTMIN+13. It installs its own handler for that signal, because
+// the Go runtime's handlers make the kernel restart the system call.
 func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error {
 	if ok, err := TryLock(shm, off, n, exclusive); ok || err != nil {
 		return err
@@ -58,7 +58,7 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 	case err = <-done:
 	case <-ctx.Done():
 		err = interrupt(tid, unix.Signal(sig), done)
-		if err == nil { // the lock was granted just after ctx ended, so release it
+		if err == nil { // the lock was granted although ctx is done, so release it
 			err = errors.Join(ctx.Err(), Unlock(shm, off, n))
 		}
 	}
@@ -88,7 +88,8 @@ func interrupt(tid int, sig unix.Signal, done <-chan error) error {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		// An error can only mean that the thread has exited, in which case done has a result.
+		// An error needs no handling. Either the thread has exited and the done channel has its result, or the
+		// next tick sends the signal again.
 		_ = unix.Tgkill(os.Getpid(), tid, sig)
 		select {
 		case err := <-done:

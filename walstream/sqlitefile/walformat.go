@@ -7,7 +7,7 @@ import (
 	"math/bits"
 )
 
-// Sizes in the -wal file.
+// These constants are the sizes in bytes of the headers in the -wal file.
 const (
 	WALHeaderSize   = 32
 	FrameHeaderSize = 24
@@ -29,8 +29,8 @@ type Cksum [2]uint32
 // comparable. Both numbers are always decoded as big-endian, even from the wal-index.
 type Salt [2]uint32
 
-// Checksum adds data to the running checksum c. The length of data should be a multiple of 8; any remainder
-// is ignored. big selects the byte order in which data is read; see [WALHeader.BigEndian].
+// Checksum adds data to the running checksum c. The length of data should be a multiple of 8; any remainder is
+// ignored. The big argument selects big-endian byte order for reading data; see [WALHeader.BigEndian].
 func Checksum(big bool, c Cksum, data []byte) Cksum {
 	s1, s2 := c[0], c[1]
 	if big {

@@ -26,7 +26,7 @@ var ErrWALDiffers = errors.New("WAL does not match the wal-index")
 // errUnsealed means that the last commit frame has no checksum, or one that differs from the wal-index.
 var errUnsealed = errors.New("the checksum of the last frame does not match the wal-index")
 
-// writeBatch is the number of bytes of frames that are buffered before writing.
+// writeBatch is the maximum number of bytes of frames that a Writer buffers before it writes them to the WAL.
 const writeBatch = 256 << 10
 
 // Files holds the open files of one database. This package neither opens nor closes them.
@@ -51,8 +51,10 @@ type Files struct {
 // A Writer is not safe for concurrent use.
 type Writer struct {
 	f    Files
-	held bool        // the write lock is held
-	hdr  IndexHeader // the committed header; only this Writer changes it while held is true
+	held bool // the write lock is held
+	// hdr is this Writer's copy of the wal-index header, which describes the last commit. No other writer can
+	// commit while this Writer holds the write lock.
+	hdr IndexHeader
 
 	// State of the transaction in progress.
 	buf        []byte   // frames not yet written; the last has no checksum yet
@@ -130,9 +132,10 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealTail adds missing frame checksums to the WAL. It is called if the last frame's checksum is missing or
-// differs from the wal-index, as it does after an interrupted repair. It returns the updated header. If no
-// frame lacks a checksum, the mismatch has another cause, and it returns [ErrWALDiffers].
+// resealTail fills in the frame checksums that SQLite up to 3.49 can omit from the WAL, and returns the updated
+// wal-index header. It is called if the last frame's checksum is missing or differs from the wal-index. The
+// checksums differ if an earlier attempt to fill them in was interrupted. If no frame lacks a checksum, the
+// mismatch has another cause, and resealTail returns [ErrWALDiffers].
 func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
@@ -142,7 +145,7 @@ func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	return w.hdr, err
 }
 
-// checkEnd compares the last committed frame in the file with the index.
+// checkEnd verifies that the last committed frame in the -wal file matches the wal-index header h.
 func (w *Writer) checkEnd(h IndexHeader) error {
 	if h.PageSize != w.f.PageSize {
 		return fmt.Errorf("page size %d, want %d: %w", h.PageSize, w.f.PageSize, ErrWALDiffers)
@@ -163,7 +166,8 @@ func (w *Writer) checkEnd(h IndexHeader) error {
 // Held reports whether the write lock is held.
 func (w *Writer) Held() bool { return w.held }
 
-// Header returns the committed wal-index header. It is current as long as the write lock is held.
+// Header returns the Writer's copy of the wal-index header. It describes the last commit as long as the write
+// lock is held.
 func (w *Writer) Header() IndexHeader { return w.hdr }
 
 // PageCount returns the size of the database after the last commit, in pages.
@@ -202,8 +206,8 @@ func (w *Writer) ReadPage(no uint32, buf []byte) error {
 	return nil
 }
 
-// Page adds the page numbered no to the transaction, with a copy of data as its content. After an error the
-// caller must call Abort.
+// Page adds the page with the given number to the transaction, with a copy of data as its content. After an
+// error the caller must call Abort.
 func (w *Writer) Page(no uint32, data []byte) error {
 	if !w.held || no == 0 || uint32(len(data)) != w.f.PageSize {
 		return fmt.Errorf("write page %d of %d bytes: not a page, or write lock not held", no, len(data))
@@ -316,7 +320,8 @@ func (w *Writer) seal(pageCount uint32) {
 	binary.BigEndian.PutUint32(frame[20:], w.cksum[1])
 }
 
-// flush writes the frames in buf, which must all have their checksums, and adds them to the hash table.
+// flush writes the buffered frames to the -wal file and adds them to the wal-index hash table. All of them must
+// already have their checksums.
 func (w *Writer) flush() error {
 	if len(w.pages) == 0 {
 		return nil
