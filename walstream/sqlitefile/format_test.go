@@ -12,7 +12,8 @@ import (
 // specification.
 func TestChecksum(t *testing.T) {
 	data := []byte{0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4}
-	// s1 = 0+1+0 = 1, s2 = 0+2+1 = 3; s1 = 1+3+3 = 7, s2 = 3+4+7 = 14
+	// Each pair of 32-bit words (x, y) updates the sums as s1 += x + s2, then s2 += y + s1. The pair (1, 2)
+	// gives s1 = 1 and s2 = 3, and the pair (3, 4) gives s1 = 7 and s2 = 14.
 	if got, want := sqlitefile.Checksum(true, sqlitefile.Cksum{}, data), (sqlitefile.Cksum{7, 14}); got != want {
 		t.Errorf("big-endian: %v, want %v", got, want)
 	}

@@ -58,7 +58,7 @@ func FuzzParseFrameHeader(f *testing.F) {
 	})
 }
 
-// Reading an index with arbitrary content must not panic or loop forever.
+// Reading a wal-index (the -shm file) with arbitrary content must not panic or loop forever.
 func FuzzIndex(f *testing.F) {
 	f.Add([]byte{0x18, 0xe2, 0x2d, 0}, uint32(1), uint32(1))
 	f.Add(bytes.Repeat([]byte{0xff}, 32768), uint32(7), uint32(5000))

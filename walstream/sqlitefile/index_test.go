@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Index reports the same frames as the WAL that SQLite wrote, across several index blocks and after a WAL
-// restart.
+// The wal-index describes the same frames as the WAL that SQLite wrote. This also holds when the wal-index
+// spans several blocks, and after a WAL restart.
 func TestIndexAgreesWithWAL(t *testing.T) {
 	for size, rows := range map[string]int{"512": 6000, "4096": 6000, "65536": 300} {
 		t.Run(size, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestIndexAgreesWithWAL(t *testing.T) {
 	}
 }
 
-// checkWAL walks over the whole WAL and compares it with the index.
+// checkWAL reads every committed frame of the WAL and checks that the wal-index agrees with it.
 func checkWAL(t *testing.T, f *files) {
 	t.Helper()
 	h, ok := f.index.Header()
@@ -111,7 +111,8 @@ func TestIndexOfEmptyFile(t *testing.T) {
 	}
 }
 
-// A concurrent reader always finds the newest committed frame while the writer extends the mapping.
+// A concurrent reader always finds the newest committed frame while the writer grows the memory-mapped
+// wal-index.
 func TestIndexGrowsBesideReaders(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
@@ -133,7 +134,7 @@ func TestIndexGrowsBesideReaders(t *testing.T) {
 			if !ok {
 				continue
 			}
-			// Every frame from the first commit onward contains page 1.
+			// The writer writes only page 1, so the lookup must return the last committed frame.
 			if frame, err := f.index.Lookup(1, h.MaxFrame); err != nil || frame != h.MaxFrame {
 				failed <- fmt.Errorf("the newest of %d frames is said to be %d, %v", h.MaxFrame, frame, err)
 				return

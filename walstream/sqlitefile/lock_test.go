@@ -69,7 +69,8 @@ func startHolder(t *testing.T, shm string, off int64) func() {
 	return stop
 }
 
-// OFD locks and SQLite's locks exclude each other, even within one process.
+// This package's open file description (OFD) locks and SQLite's POSIX locks exclude each other, even within one
+// process.
 func TestLockExcludesSQLite(t *testing.T) {
 	f := openFiles(t, "4096")
 	f.exec(t, "pragma busy_timeout=0")

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// checkedPage returns a page 1 that ends in a cksumvfs checksum. The checksum is computed independently of
-// the package, from SQLite's documentation.
+// checkedPage returns a page 1 that ends in the checksum that SQLite's cksumvfs extension writes. The checksum
+// follows SQLite's documentation and does not use the code under test.
 func checkedPage() []byte {
 	page := make([]byte, 4096)
 	copy(page, "SQLite format 3\x00\x10\x00\x02\x02\x08\x40\x20\x20")
@@ -31,7 +31,8 @@ func sumPage(page []byte) {
 	binary.LittleEndian.PutUint32(page[4092:], b)
 }
 
-// Setting the mark keeps the cksumvfs checksum of page 1 valid, and does not change lsnode's page checksum.
+// Setting the read-only flag in the database header keeps page 1 valid for SQLite's cksumvfs extension, which
+// stores a checksum at the end of each page. The flag does not affect the page checksum that nodes compare.
 func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	t.Parallel()
 	page := checkedPage()
@@ -49,7 +50,9 @@ func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	if !bytes.Equal(marked, page) {
 		t.Error("without its mark page 1 is another one than before")
 	}
-	page[4090]++ // now the reserved bytes look like another extension's data, not a checksum
+	// Invalidate the checksum, so that the reserved bytes at the end of the page look like another extension's
+	// data.
+	page[4090]++
 	marked = bytes.Clone(page)
 	sqlitefile.SetMark(marked, sqlitefile.MarkFenced)
 	if !bytes.Equal(marked[4088:], page[4088:]) {

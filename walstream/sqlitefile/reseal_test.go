@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unsealing is a transaction that SQLite up to 3.49 commits without salts and checksums.
+// unsealing is a transaction for which SQLite up to version 3.49 commits WAL frames that lack salts and
+// checksums.
 const unsealing = `PRAGMA cache_size=10; BEGIN IMMEDIATE; SAVEPOINT s;
 WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<100) INSERT INTO t(v) SELECT randomblob(900) FROM n;
 UPDATE t SET v=randomblob(900) WHERE k>60; ROLLBACK TO s; RELEASE s; INSERT INTO t(v) VALUES('kept'); COMMIT;`
@@ -45,7 +46,7 @@ func (f *files) frame(t *testing.T, no uint32) sqlitefile.FrameHeader {
 func (f *files) recovered(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "copy.db")
-	// copy with cp: closing the files in this process would release SQLite's locks
+	// Copy with cp, because opening and closing the files in this process would release SQLite's POSIX locks.
 	for _, suffix := range []string{"", "-wal"} {
 		if out, err := exec.Command("cp", f.path+suffix, path+suffix).CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -58,8 +59,8 @@ func (f *files) recovered(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Commits that SQLite wrote without checksums survive the loss of the wal-index once Acquire or Reseal has
-// added the checksums. So do the commits that follow them.
+// SQLite can commit WAL frames without checksums, and recovery from the WAL alone then loses them. Once
+// Writer.Acquire or Reseal has added the checksums, recovery finds those commits and all later ones.
 func TestReseal(t *testing.T) {
 	t.Parallel()
 	for _, later := range []string{"", "INSERT INTO t(v) VALUES('later')"} {
@@ -78,7 +79,9 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Acquire adds checksums only if the last frame lacks one. The later commit has a checksum, so call Reseal.
+		// Writer.Acquire repairs the WAL only if the checksum of the last frame is missing or wrong. If an
+		// ordinary commit follows the frames without checksums, Acquire sees no problem, so the test must call
+		// Reseal itself.
 		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// files holds the three files of a test database. They are opened once, and closed only after the test's
-// SQLite connection.
+// files holds the database, -wal and -shm files of a test database. They stay open until the test's SQLite
+// connection is closed, because closing them earlier would release SQLite's POSIX locks.
 type files struct {
 	path           string
 	main, wal, shm *os.File

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// If another process writes to the file between two writes of a checkpoint, writeStamped stops updating the
-// saved change time and size. The caller can thus still detect the foreign write.
+// A checkpoint does not hide another process's write to the database file. writeStamped saves the file's change
+// time and size after each of the checkpoint's own writes, but stops doing so once another process has written.
+// The saved values then differ from the file's, which reveals that write.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))

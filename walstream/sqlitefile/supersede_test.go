@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// page1 returns a page 1 with the given header fields.
+// page1 returns the first page of a database, with the given header fields.
 func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid uint32) []byte {
 	b := make([]byte, 512)
 	copy(b, "SQLite format 3\x00")
@@ -22,8 +22,9 @@ func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid
 	return b
 }
 
-// Supersede sets the change counter and schema cookie above their values in both the earlier and the
-// current page 1. It rejects incompatible pages without modifying them.
+// Supersede prepares an old version of page 1 to be committed over the current version. It sets the change
+// counter and schema cookie above their values in both versions. It rejects an incompatible or invalid page
+// without modifying it.
 func TestSupersede(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

@@ -54,8 +54,7 @@ func (s *source) run(t *testing.T, script string) []byte {
 	return b
 }
 
-// ship commits through w the pages that differ between old and now, two versions of a database file's
-// content.
+// ship compares two versions of a database file's content and commits the changed pages through w.
 func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 	t.Helper()
 	for off := 0; off < len(now); off += pageSize {
@@ -72,8 +71,9 @@ func ship(t *testing.T, w *sqlitefile.Writer, pageSize int, old, now []byte) {
 	}
 }
 
-// The Writer replays another database's transactions, which grow it, shrink it and span several index
-// blocks. Both the sqlite3 shell and the linked SQLite must read the result.
+// The Writer correctly replays another database's transactions at several page sizes. The transactions grow and
+// shrink the database, and some span several wal-index blocks. Both the sqlite3 shell and the SQLite linked
+// into the test must be able to read the result.
 func TestWriterPageSizes(t *testing.T) {
 	sizes := []string{"512", "1024", "4096", "65536"}
 	if testing.Short() {
@@ -184,7 +184,8 @@ func (f *files) copyTo(t *testing.T, path string) {
 	}
 }
 
-// Acquire detects a header torn by a dying writer, and succeeds once SQLite has recovered the index.
+// Acquire fails if a crashed writer left the wal-index header half written. It succeeds once SQLite has rebuilt
+// the wal-index.
 func TestWriterTornIndex(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -194,7 +195,7 @@ func TestWriterTornIndex(t *testing.T) {
 	if err := w.Release(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.shm.WriteAt([]byte{1, 2, 3}, 48+16); err != nil { // corrupt only the second copy of the header
+	if _, err := f.shm.WriteAt([]byte{1, 2, 3}, 48+16); err != nil { // corrupt only the second of the wal-index header's two copies
 		t.Fatal(err)
 	}
 	if err := w.Acquire(t.Context()); !errors.Is(err, sqlitefile.ErrTornIndex) {
@@ -216,7 +217,8 @@ func TestWriterTornIndex(t *testing.T) {
 	}
 }
 
-// A new writer removes the uncommitted hash table entries of a dead writer before appending.
+// A new writer removes the wal-index entries that a crashed writer left for uncommitted frames, before it
+// appends its own.
 func TestWriterLeftovers(t *testing.T) {
 	f, s := openFiles(t, "512"), newSource(t, "512")
 	w := f.writer(t)
@@ -258,10 +260,11 @@ func TestWriterRestartRules(t *testing.T) {
 		}
 	}
 	expect(false, "nothing copied")
-	f.exec(t, "begin", "select * from t") // this reader uses the WAL, so it holds one of read locks 1 to 4
+	f.exec(t, "begin", "select * from t") // this reader needs frames in the WAL, so its read lock prevents a restart
 	f.shell(t, "pragma wal_checkpoint(passive)")
 	expect(false, "a reader on a mark")
-	// This reader starts after a full checkpoint, so it holds read lock 0, which allows a restart.
+	// This reader starts after a full checkpoint, so it reads only the database file. It holds SQLite's read
+	// lock 0, which does not prevent a WAL restart.
 	f.exec(t, "commit", "pragma wal_checkpoint(passive)", "begin", "select * from t")
 	before := w.Header()
 	expect(true, "all copied, a reader on lock 0")
@@ -276,7 +279,7 @@ func TestWriterRestartRules(t *testing.T) {
 	}
 }
 
-// A checkpoint in progress in another process prevents a restart.
+// The WAL does not restart while another process holds the checkpoint lock.
 func TestWriterRestartNeedsCheckpointLock(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -313,8 +316,8 @@ func TestWriterRefusesForeignWAL(t *testing.T) {
 	}
 }
 
-// Acquire resets the stale count of checkpointed frames left by a writer that died during a WAL restart.
-// That count would hide the first frames of the new WAL from readers.
+// A writer that dies during a WAL restart can leave the old count of checkpointed frames in the wal-index.
+// Acquire resets that count, which would otherwise hide the first frames of the new WAL from readers.
 func TestWriterTornRestart(t *testing.T) {
 	f, s := openFiles(t, "4096"), newSource(t, "4096")
 	w := f.writer(t)
@@ -341,13 +344,18 @@ func TestWriterTornRestart(t *testing.T) {
 	}
 }
 
-// CurrentMark reads byte 18 of page 1 without a lock while a writer commits and restarts the WAL. It must
-// return the value from a commit that was the latest at some point during the call.
+// CurrentMark returns an up-to-date read-only flag (byte 18 of the database header), although it takes no lock.
+// While it runs, a writer keeps committing new values of that byte and restarting the WAL. The result must come
+// from a commit that was the latest at some point during the call.
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	const marks = 200 // commits cycle through this many values of byte 18, so that a value identifies its commit
-	const other = 255 // value at byte 18 of page 2; seeing it means that the wrong page was read
+	// marks is the number of distinct values that successive commits write to byte 18 of the database header.
+	// The value that the reader gets thus reveals the commit's number, modulo marks.
+	const marks = 200
+	// other is stored at byte 18 of page 2 and never in page 1. A reader that gets this value has read the
+	// wrong page.
+	const other = 255
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
 	var begun, done, overlapped atomic.Int64
 	ctx, stop := context.WithCancel(t.Context())
@@ -371,7 +379,9 @@ func TestCurrentMark(t *testing.T) {
 	if err := errors.Join(w.ReadPage(1, page), w.ReadPage(2, second)); err != nil {
 		t.Fatal(err)
 	}
-	sqlitefile.SetMark(second, other) // safe to change: byte 18 is unused in the page of an empty table
+	// Store a recognizable value at byte 18 of page 2, to catch a reader that mistakes page 2 for page 1. This
+	// does not corrupt the database: page 2 holds an empty table, so that byte is free space.
+	sqlitefile.SetMark(second, other)
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))

@@ -33,9 +33,9 @@ const brokerPing = 2 * time.Second
 // ErrClosed means that the broker has been closed.
 var ErrClosed = errors.New("closed")
 
-// Broker is an embedded NATS server. It does not listen on a port: clients connect through
-// [Broker.ServeConn], already authenticated, or through [Broker.Publisher]. It does not store messages. It
-// is safe for concurrent use.
+// Broker is an embedded NATS server that does not listen on a port. Followers' connections, already
+// authenticated, are passed to [Broker.ServeConn], and the primary connects with [Broker.Publisher]. A Broker
+// does not store messages. It is safe for concurrent use.
 type Broker struct {
 	cfg BrokerConfig
 	srv *server.Server
@@ -44,7 +44,7 @@ type Broker struct {
 	cancel context.CancelCauseFunc
 
 	mu     sync.Mutex     // prevents ServeConn from starting concurrently with Close
-	served sync.WaitGroup // running ServeConn calls
+	served sync.WaitGroup // counts the running ServeConn calls, for which Close waits
 }
 
 // NewBroker starts an embedded NATS server, which runs until Close.
@@ -65,7 +65,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 		PingInterval:        brokerPing,
 		MaxPingsOut:         2,
 		MaxClosedClients:    16,
-		NoFastProducerStall: true, // a slow follower must not slow the publisher
+		NoFastProducerStall: true, // drop messages for a slow follower instead of slowing the publisher
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create message broker: %w", err)
@@ -81,9 +81,9 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) {
 	return b, nil
 }
 
-// ServeConn serves one follower's connection until it ends, the broker is closed or ctx is done, and then
-// closes it. It returns the cause, or nil if the connection was closed normally. It blocks, so call it in
-// the connection's own goroutine.
+// ServeConn serves one follower's connection until the connection ends, the broker is closed or ctx is done. It
+// then closes the connection and returns the reason, or nil if the connection ended normally. It blocks, so
+// call it in the connection's own goroutine.
 func (b *Broker) ServeConn(ctx context.Context, conn net.Conn) error {
 	if !b.registerConn() {
 		return errors.Join(fmt.Errorf("serve follower: broker: %w", ErrClosed), conn.Close())
@@ -124,8 +124,8 @@ func (b *Broker) registerConn() bool {
 	return true
 }
 
-// brokerLog adapts the NATS server's logger to slog. Notices only concern the server's startup and
-// shutdown, so they are logged at debug level.
+// brokerLog adapts the NATS server's logger to slog. It logs the server's notices, such as those about startup,
+// shutdown and slow clients, at debug level.
 type brokerLog struct{ to *slog.Logger }
 
 func (l *brokerLog) log(level slog.Level, format string, v []any) {

@@ -5,23 +5,25 @@
 //	   │                                                          ▲
 //	   └──────▶ external NATS server (every message sealed) ──────┘
 //
-// The live stream is fast but may lose messages. A small transaction is sent in one message. A large one is
-// only announced, and followers fetch it with package pull, which they also use after a gap or while NATS
-// is unavailable. A follower cannot slow the publisher: messages that a slow follower cannot accept are
-// dropped for it. It detects the gap because each transaction names the position that it follows.
+// This live stream is fast but may lose messages. A small transaction is sent in one message. For a large one,
+// the message holds only the header, and followers fetch the pages with package pull. They also pull after a
+// lost message and while NATS is unavailable.
+//
+// A follower cannot slow the publisher: messages that a slow follower cannot accept are dropped for that
+// follower. It detects the gap because each transaction names the position at which it starts.
 //
 // Invariants:
 //
-//   - Messages of one database are delivered in order and at most once. A third party on an external NATS
-//     server can replay a message, so the receiver must compare its position with Pre and reject lower
-//     epochs.
+//   - Messages of one database are delivered in order and at most once, except that a third party on an
+//     external NATS server can replay a message. The receiver must therefore check that a transaction starts at
+//     the receiver's own position, and reject older epochs.
 //   - No input from a peer causes a panic or an allocation of more than a few MiB.
 //   - A peer that stalls is disconnected after a timeout.
 //
-// The package knows nothing about nodes or elections, and expects connections to be authenticated already.
-// It does not decide whether a transaction may be applied.
+// The package knows nothing about nodes or elections, and expects connections to be authenticated already. It
+// does not decide whether a transaction may be applied.
 //
-// Messages on an external server are sealed (encrypted and authenticated) with XChaCha20-Poly1305. Its
-// 192-bit nonces can be random for any practical number of messages, whereas a busy database would approach
-// the safe limit of AES-GCM's 96-bit nonces within days.
+// Messages on an external server are sealed (encrypted and authenticated) with XChaCha20-Poly1305. Its 192-bit
+// nonces can be random for any practical number of messages, whereas a busy database would approach the safe
+// limit of AES-GCM's 96-bit nonces within days.
 package stream

@@ -28,9 +28,11 @@ type ExternalConfig struct {
 	Cluster string
 	// Sealer encrypts messages. It is required because the server may be shared with others.
 	Sealer *Sealer
-	// Logger receives connection problems and recoveries if Troubles is nil. By default nothing is logged.
+	// Logger logs when a problem with the NATS server starts and when it clears. By default nothing is logged.
+	// Logger is unused if the Troubles field is set, because that problem tracker has its own logger.
 	Logger *slog.Logger
-	// Troubles records current problems with the server. The default is a new Troubles that logs to Logger.
+	// Troubles tracks the current problems with the NATS server. The default is a new tracker that logs to
+	// Logger.
 	Troubles *Troubles
 
 	pollInterval time.Duration // how often to check whether a problem has cleared; default 2s
@@ -69,7 +71,7 @@ func ConnectPublisher(cfg ExternalConfig) (*Publisher, error) {
 const (
 	// externalTimeout limits each connection attempt and each write.
 	externalTimeout = 5 * time.Second
-	// queueBytes is how many bytes are queued for a slow server before messages are dropped.
+	// queueBytes is how many bytes may be queued for a slow NATS server before further messages are dropped.
 	queueBytes = 16 << 20
 	// redialWait is the delay between connection attempts.
 	redialWait = 500 * time.Millisecond
@@ -87,7 +89,7 @@ type externalConn struct {
 	cfg          ExternalConfig
 	queue        *sendQueue
 	stop         context.CancelFunc
-	done         chan struct{}             // closed when the goroutine has exited
+	done         chan struct{}             // closed when the goroutine that connects and monitors has exited
 	firstAttempt chan struct{}             // closed after the first connection attempt; queued messages wait until then
 	nc           atomic.Pointer[nats.Conn] // nil until the first successful connection
 
@@ -95,7 +97,7 @@ type externalConn struct {
 	sending sync.Mutex
 
 	mu     sync.Mutex
-	denied map[string]bool // subjects on which this node may not publish; guarded by mu
+	denied map[string]bool // NATS subjects on which the server has denied publishing; guarded by mu
 }
 
 func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte) error) *externalConn {
@@ -116,8 +118,8 @@ func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool 
 	return o.queue.put(subj, o.cfg.Sealer.seal(make([]byte, 0, len(plain)+128), h.Database, h.Post, plain))
 }
 
-// fits reports whether a record of the given size fits in the server's max_payload once it is encrypted. It
-// returns true if there has been no connection yet.
+// fits reports whether an encoded transaction of the given size, once encrypted, fits in the NATS server's
+// max_payload. It returns true if there has been no connection yet.
 func (o *externalConn) fits(record int) bool {
 	nc := o.nc.Load()
 	return nc == nil || int64(record+sealOverhead) <= nc.MaxPayload()
@@ -163,7 +165,8 @@ func (o *externalConn) run(ctx context.Context) {
 	}
 }
 
-// replace switches to nc. It flushes the previous connection first to preserve message order.
+// replace makes nc the current connection. It flushes and closes the previous connection before anything is
+// sent on nc, to preserve message order.
 func (o *externalConn) replace(nc *nats.Conn) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
@@ -173,8 +176,9 @@ func (o *externalConn) replace(nc *nats.Conn) {
 	}
 }
 
-// connect makes one connection attempt. lost is closed when the NATS client stops reconnecting, which
-// happens after the same authentication error twice in a row or when it runs out of retries.
+// connect makes one connection attempt. The lost channel is closed when the NATS client later gives up
+// reconnecting. The client gives up when it runs out of retries or gets the same authentication error twice in
+// a row.
 func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.Conn, error) {
 	return o.cfg.Login.Dial(ctx, o.cfg.URL, externalTimeout,
 		nats.Name("lsnode publisher"), nats.FlusherTimeout(externalTimeout),
@@ -196,9 +200,9 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 	)
 }
 
-// watch periodically checks the server's message size limit and retries denied subjects. It returns true
-// when the connection is lost or ctx is done. It returns false if the server's max_payload is too small and
-// the caller should reconnect to see whether it was raised.
+// watch periodically checks the server's message size limit (max_payload), and tests whether subjects on which
+// publishing was denied are now allowed. It returns true when the connection is lost or ctx is done. It returns
+// false if max_payload is too small and the caller should reconnect to see whether it was raised.
 func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
 	ticker := time.NewTicker(o.cfg.pollInterval)
 	defer ticker.Stop()
@@ -230,8 +234,8 @@ func (o *externalConn) checkPayloadLimit(limit int64) bool {
 	return true
 }
 
-// onAsyncError handles an asynchronous error from the server. It records the subjects on which publishing
-// was denied.
+// onAsyncError handles an asynchronous error from the NATS server. If the server denied publishing on a
+// database's subject, it records that subject and reports the problem. It ignores other errors.
 func (o *externalConn) onAsyncError(err error) {
 	if !errors.Is(err, nats.ErrPermissionViolation) {
 		return
@@ -254,8 +258,8 @@ func permissionRemedy(cluster string) string {
 
 // probeDenied checks whether the server now allows publishing on the subjects that it denied earlier. The
 // server does not announce permission changes, so probeDenied publishes a test message on each subject and
-// stops at the first failure. The message is a [Standing] message with a zero position, which followers
-// ignore.
+// stops at the first failure. Followers ignore the test message, which has the kind [Standing] and a zero
+// position.
 func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))

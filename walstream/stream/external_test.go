@@ -167,8 +167,8 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	}
 	try("another key's under our ID", msg.Subject, s.seal(nil, "db", x.Post, encodeWhole(nil, record)))
 
-	// A replayed message is delivered again, but with its original positions, which lets the handler recognize
-	// it.
+	// A replayed message is delivered again. It still carries its original start and end positions, so the
+	// handler can recognize it as a duplicate.
 	before := in.count()
 	if err := eve.Publish(msg.Subject, msg.Data); err != nil {
 		t.Fatal(err)
@@ -228,11 +228,11 @@ func TestQueueDropsWhatDoesNotFit(t *testing.T) {
 	q := newSendQueue(100, func(subject string, data []byte) error {
 		enter <- struct{}{}
 		<-leave
-		handed = append(handed, subject) // no race: close waits for the queue's goroutine
+		handed = append(handed, subject) // no data race: the test reads the slice only after q.close has waited for this goroutine
 		return nil
 	})
 	took := []bool{q.put("a", make([]byte, 60))}
-	<-enter // message "a" is now being published, and still counts toward the limit
+	<-enter // message "a" is now being published, and still counts toward the queue's 100-byte limit
 	took = append(took, q.put("b", make([]byte, 60)), q.put("c", make([]byte, 40)), q.put("d", make([]byte, 1)))
 	close(leave)
 	q.close()

@@ -42,8 +42,9 @@ func FuzzSealed(f *testing.F) {
 	f.Add(good)
 	f.Add(good[:sealedHead+24])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Only the seed message may decrypt successfully. Its bytes differ between fuzz workers because the nonce
-		// is random, so compare the decoded content.
+		// The fuzzer must not be able to forge a message: only the valid message in the seed corpus may
+		// decrypt. Compare the decoded content, because each fuzz worker encrypts that message with a different
+		// random nonce.
 		if m, err := s.open(b, "db"); err == nil && (m.Kind != Standing || m.Header.Post != h.Post) {
 			t.Errorf("%x opened", b)
 		}

@@ -14,7 +14,8 @@ import (
 const (
 	// jetStreamTimeout limits how long the server may take to accept a connection or acknowledge a message.
 	jetStreamTimeout = 10 * time.Second
-	// headerReserve is the space reserved for message headers, which count toward the server's payload limit.
+	// headerReserve is the number of bytes reserved for NATS message headers, which count toward the server's
+	// payload limit.
 	headerReserve = 4 << 10
 )
 
@@ -72,8 +73,8 @@ func (k *Keeper) Most() (int, error) {
 	return int(js.Conn().MaxPayload()) - headerReserve, nil
 }
 
-// Keep publishes a message and returns nil once a stream has acknowledged it. The server discards the
-// message as a duplicate if the stream has recently seen its id.
+// Keep publishes a message and returns nil once a JetStream stream has acknowledged it. The stream discards the
+// message as a duplicate if it has recently seen the same id.
 func (k *Keeper) Keep(ctx context.Context, subject, id string, header map[string][]string, data []byte) error {
 	js, err := k.connect()
 	if err != nil {

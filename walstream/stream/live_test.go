@@ -41,7 +41,8 @@ func publisher(t testing.TB, b *Broker) *Publisher {
 	return p
 }
 
-// follow runs a subscriber until the test ends, and returns when it is ready.
+// follow runs a subscriber in the background until the test ends. It returns once the server has confirmed the
+// subscription.
 func follow(t testing.TB, cfg SubscriberConfig) *Subscriber {
 	t.Helper()
 	ready := make(chan struct{})
@@ -164,7 +165,7 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 	close(conn.stalled)
 
 	p := publisher(t, b)
-	const n = 200 // 20 MB, more than the socket buffers and MaxPending hold
+	const n = 200 // about 20 MB of messages, more than the socket buffers and the broker's 4 MiB buffer hold
 	x := wiretest.Txn(r, "db", 1, 65536, 1, 2, 3)
 	for i := walstream.TXID(1); i <= n; i++ {
 		x.Pre, x.Post = wiretest.At(1, i-1), wiretest.At(1, i)
@@ -183,8 +184,8 @@ func TestStalledFollowerDisturbsNobody(t *testing.T) {
 	wiretest.Eventually(t, "stalled connection dropped", func() bool { return served.Load() == 1 })
 }
 
-// stallConn simulates a follower that stops reading. Once the channel stalled is closed, Read blocks until
-// Close is called.
+// stallConn simulates a follower that stops reading. After the test closes the stalled channel, each new Read
+// blocks until Close is called.
 type stallConn struct {
 	net.Conn
 	stalled, closed chan struct{}
@@ -264,8 +265,8 @@ func TestSubscriberNoticesTheEnd(t *testing.T) {
 	}
 }
 
-// Run returns promptly after cancellation even if the node accepted the connection and never responds, as a
-// former primary may. Run must also make no DNS lookup.
+// A subscriber stops promptly when canceled, even if the node accepted the connection and never responds, as a
+// former primary may. The subscriber must also make no DNS lookup.
 func TestSubscriberLeavesASilentNode(t *testing.T) {
 	names := net.DefaultResolver
 	t.Cleanup(func() { net.DefaultResolver = names })
@@ -370,8 +371,8 @@ func BenchmarkLive(b *testing.B) {
 	b.ReportMetric(float64(both[len(both)*99/100].Microseconds()), "µs-p99-both")
 }
 
-// Standing publishes a Standing message with the given position. Tests use it as the smallest possible
-// message.
+// Standing publishes a message that only reports a database's position and carries no transaction. Tests use it
+// when they need a small message.
 func (p *Publisher) Standing(db string, at walstream.Position) error {
 	h := &walstream.Header{Database: db, Kind: walstream.KindBase, Time: time.Now(), Post: at}
 	return p.send(h, encodeNotice(nil, Standing, h))

@@ -124,8 +124,9 @@ func (c *ctxConn) Close() error {
 	return c.Conn.Close()
 }
 
-// PublicURL hides the credentials in text, a possibly malformed URL or list of URLs, so that it can be
-// logged. It replaces everything between the first scheme and the last "@" with an ellipsis.
+// PublicURL hides the credentials in a URL or list of URLs, which may be malformed, so that it can be logged.
+// It replaces everything between the first "://" and the last "@" with an ellipsis. If no "://" precedes that
+// "@", it replaces everything before the "@".
 func PublicURL(text string) string {
 	at := strings.LastIndex(text, "@")
 	if at < 0 {

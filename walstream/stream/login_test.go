@@ -44,7 +44,8 @@ func write(t *testing.T, path, text string) string {
 	return path
 }
 
-// A replaced login file takes effect without a restart, even if it contains a different key.
+// Replacing the NATS credentials file or nkey file takes effect without a restart, even if the new file
+// contains a different key.
 func TestLoginWithFiles(t *testing.T) {
 	accounts := &server.MemAccResolver{}
 	if err := accounts.Store(account, accountJWT); err != nil {

@@ -8,41 +8,47 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wire"
 )
 
-// MessageKind is the type of a live message.
+// MessageKind is the type of a message that the primary sends to its followers over NATS.
 type MessageKind uint8
 
 // The message kinds. Their values are part of the wire format.
 const (
-	// Whole carries a complete transaction in Record.
+	// Whole is a message that carries a complete transaction, in [Message.Record].
 	Whole MessageKind = 1
-	// Announced reports that the sender's log contains a transaction too large for a message. The receiver
-	// pulls the range from Header.Pre to Header.Post.
+	// Announced is a message that carries only the header of a transaction that is too large to send over NATS.
+	// The receiver pulls the range from Header.Pre to Header.Post from the sender's transaction log.
 	Announced MessageKind = 2
 	// Standing is a message that reports the sender's position in Header.Post and carries no transaction. Only
-	// Database and Post of the header are meaningful. A [Publisher] sends it only with a zero position, to
-	// test its permissions on an external server.
+	// Database and Post of the header are meaningful. Outside tests, a [Publisher] sends it only with a zero
+	// position, to check its permissions on an external NATS server.
 	Standing MessageKind = 3
 
-	sealedKind MessageKind = 0x80 // wraps an encrypted message of another kind; see sealedHead
+	sealedKind MessageKind = 0x80 // wraps an encrypted message of another kind; sealedHead documents the layout
 )
 
-// Message is one message of the live stream.
+// Message is one message that the primary sends to its followers over NATS.
 type Message struct {
-	Kind   MessageKind
-	Header walstream.Header // Header.Place, the location in the primary's WAL, is set only in a Whole message.
-	Record []byte           // the verified, encoded transaction of a Whole message; the receiver may retain it
-	Txn    *walstream.Txn   // the decoded Record of a Whole message
+	Kind MessageKind
+	// Header describes the transaction, or only the sender's position if Kind is Standing. Header.Place, the
+	// transaction's location in the primary's WAL, is set only if Kind is Whole.
+	Header walstream.Header
+	// Record is the encoded transaction, whose CRC has been verified. It is nil unless the message carries a
+	// complete transaction (Kind is Whole). The receiver may retain it.
+	Record []byte
+	// Txn is the decoded transaction. It is nil unless the message carries a complete transaction (Kind is
+	// Whole).
+	Txn *walstream.Txn
 }
 
 const messageVersion = 1
 
-// encodeWhole appends a Whole message to b. Every unencrypted message has this layout, with sizes in bytes
-// and all integers big-endian:
+// encodeWhole appends to b a message of kind Whole, which carries a complete transaction. Every unencrypted
+// message has this layout, with sizes in bytes and all integers big-endian:
 //
 //	version (1) | kind (1) | body
 //
-// The body of Whole is a log record, which has its own CRC. The body of the other kinds is a header
-// (walstream.AppendHeader) followed by a CRC-32C of all preceding bytes.
+// For kind Whole, the body is a record of the transaction log, which has its own CRC. For the other kinds, the
+// body is a transaction header (walstream.AppendHeader) followed by a CRC-32C of all preceding bytes.
 
 func encodeWhole(b, record []byte) []byte {
 	b = append(b, messageVersion, byte(Whole))

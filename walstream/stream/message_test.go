@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// A message with a newer version is rejected, whether plain or sealed.
+// A message with a newer format version is rejected, whether or not it is encrypted.
 func TestMessagesOfLaterVersions(t *testing.T) {
 	x := wiretest.Txn(wiretest.Seeded(t), "db", 2, 512, 1, 2)
 	message := encodeWhole(nil, wiretest.Records(t, x)[0])

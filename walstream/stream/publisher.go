@@ -13,19 +13,23 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrTooLarge means that a record does not fit in a message. Use [Publisher.Announce] instead.
+// ErrTooLarge means that an encoded transaction does not fit in a message. Use [Publisher.Announce] instead,
+// which tells followers to pull the transaction.
 var ErrTooLarge = errors.New("transaction too large for a message")
 
-// MaxRecord is the maximum size in bytes of a record that Publish accepts.
+// MaxRecord is the maximum size in bytes of an encoded transaction that [Publisher.Publish] accepts.
 const MaxRecord = 512 << 10
 
 // ErrDropped means that a message was discarded because NATS is unavailable or too slow. Followers pull the
 // missing transaction.
 var ErrDropped = errors.New("message dropped")
 
-// Publisher publishes the transactions that this node captured. It is safe for concurrent use, and the
-// messages of one database are sent in call order. Publishing never waits for a follower or for an external
-// NATS server.
+// Publisher sends the transactions that this node captured to its followers over NATS. It is safe for
+// concurrent use, and the messages of one database are sent in call order.
+//
+// Publishing never waits for a follower. Messages for an external NATS server are queued and sent in the
+// background. However, Publish reads that server's size limit under the NATS client's lock, so it can block
+// while the client is stuck in a write or a reconnect.
 type Publisher struct {
 	cluster  string
 	nc       *nats.Conn    // connection to the embedded broker; nil if external is set
@@ -41,7 +45,8 @@ func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	}
 	nc, err := nats.Connect("", nats.InProcessServer(b.srv), nats.Name("publisher"),
 		nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectBufSize(-1),
-		// Ignore asynchronous errors. publishOn counts the messages that cannot be sent.
+		// Ignore the NATS client's asynchronous errors. The publishOn method counts the messages that cannot be
+		// sent.
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	if err != nil {
 		return nil, fmt.Errorf("connect publisher to message broker: %w", err)
@@ -49,13 +54,15 @@ func (b *Broker) Publisher(cluster string) (*Publisher, error) {
 	return &Publisher{cluster: cluster, nc: nc}, nil
 }
 
-// Publish sends a transaction that consists of one log record. h is its header and record its encoded form,
-// which the caller may reuse after the call. If the record exceeds an external server's max_payload,
-// Publish announces it instead.
+// Publish sends a transaction to the followers in one message. h is the transaction's header, and record is the
+// whole transaction encoded as one log record. The caller may reuse record after the call.
 //
-// If Publish returns [ErrTooLarge], the caller should call Announce. Any other error means that the live
-// stream lost the transaction. Followers recover by pulling it, so the caller can log the error and
-// continue.
+// There are two size limits. If record exceeds [MaxRecord], Publish returns [ErrTooLarge], and the caller
+// should call [Publisher.Announce], which tells followers to pull the transaction. If record is too large only
+// for an external NATS server's max_payload, Publish calls Announce itself.
+//
+// Any other error means that the message was not sent. Followers recover by pulling the transaction, so the
+// caller can log the error and continue.
 func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	if len(record) > MaxRecord {
 		return fmt.Errorf("publish %s of %d bytes: %w", h.Database, len(record), ErrTooLarge)
@@ -69,11 +76,12 @@ func (p *Publisher) Publish(h *walstream.Header, record []byte) error {
 	return p.send(h, *message)
 }
 
-// messages pools message buffers. They can be reused because NATS copies the data it sends.
+// messages is a pool of buffers for encoding messages. A buffer can be reused right after publishing, because
+// both the NATS client and the encryption step copy the data.
 var messages = sync.Pool{New: func() any { return new([]byte) }}
 
-// Announce tells followers about a transaction that is too large for a message, so that they pull it. Call
-// it once the transaction is in the log that this node serves.
+// Announce tells followers about a transaction that is too large for a message, so that they pull it. Call it
+// only once the transaction is in this node's transaction log, from which followers pull.
 func (p *Publisher) Announce(h *walstream.Header) error {
 	return p.send(h, encodeNotice(nil, Announced, h))
 }

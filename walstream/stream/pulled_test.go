@@ -13,7 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// serveLog starts a pull server for log and returns a client for it.
+// serveLog starts a server from which followers can pull the transactions in log, and returns a client for that
+// server.
 func serveLog(t testing.TB, log pull.Log) *pull.Client {
 	t.Helper()
 	s, err := pull.NewServer(pull.ServerConfig{Log: log, Snapshot: func(_ context.Context, db string) (*pull.Snapshot, error) {
@@ -71,7 +72,8 @@ func TestGapIsFilled(t *testing.T) {
 		switch {
 		case i%10 == 5, i%10 == 6: // simulate lost messages
 		case i == 60:
-			// the last transaction is lost, and only this message with the position reveals it
+			// Simulate the loss of the last transaction's message. No later transaction reveals the gap, so
+			// send a message that only reports the primary's latest position.
 			err = p.Standing("db", wiretest.At(1, 60))
 		case i%10 == 9:
 			err = p.Announce(&x.Header)
@@ -89,21 +91,21 @@ func TestGapIsFilled(t *testing.T) {
 	})
 }
 
-// A follower whose connection keeps breaking still receives every transaction. Like a node, it reconnects
-// and pulls the missed transactions once it has subscribed.
+// A follower whose connection keeps breaking still receives every transaction. As in production, it reconnects,
+// subscribes and then pulls the transactions that it missed.
 func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	r, breakAt := wiretest.Seeded(t), wiretest.Seeded(t)
 	b, live := broker(t, BrokerConfig{})
 	log := wiretest.NewMemLog("db")
 	c := serveLog(t, log)
 	p := publisher(t, b)
-	// The transactions are published in 4 batches of 100, each after the follower has reconnected. A batch is
-	// larger than the number of bytes after which the test breaks a connection, so a connection breaks during
+	// The test publishes 4 batches of 100 transactions, each after the follower has made a new connection. It
+	// cuts each connection after at most 505 KB. A batch is larger than that, so a connection breaks during
 	// every batch.
 	const parts, part = 4, 100
 	const n = parts * part
 	connected := make(chan struct{}, parts)
-	var have walstream.Position // the follower's position; used only by its goroutine
+	var have walstream.Position // the follower's position; used only by the goroutine that runs the subscriber
 	runs := 0
 	ctx, cancel := context.WithCancel(wiretest.TimeoutContext(t))
 	defer cancel()
@@ -117,7 +119,7 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 		}
 		select {
 		case connected <- struct{}{}:
-		default: // the channel already holds enough signals for all batches
+		default: // do not block: the channel already holds a "connected" signal for every batch
 		}
 	}
 	m := &wiretest.Meter{Limit: func() int64 { return 5_000 + breakAt.Int64N(500_000) }}

@@ -6,8 +6,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
 )
 
-// New messages can be decrypted at every step while sender and receiver rotate their keys one after the
-// other. An old message can be decrypted only until its key is removed.
+// Key rotation does not interrupt delivery. While the sender and the receiver change their keys in turn, new
+// messages can be decrypted at every step. An old message can be decrypted only until its key is removed.
 func TestSealerChangesKeys(t *testing.T) {
 	r := wiretest.Seeded(t)
 	x := wiretest.Txn(r, "db", 7, 4096, 1, 2)

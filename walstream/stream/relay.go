@@ -15,13 +15,13 @@ import (
 
 const relayBuffer = 64 << 10
 
-// relay copies bytes in both directions between a follower's connection and inner, a pipe to the broker. When
-// either side ends or ctx is done, it closes both and waits for the copying to stop. It is needed because the
-// embedded NATS server accepts in-process connections only as pipes.
+// relay copies bytes in both directions between conn, a follower's connection, and inner, a pipe to the
+// embedded NATS server. It is needed because that server accepts in-process connections only as pipes. When
+// either side ends or ctx is done, relay closes both and waits for the copying to stop.
 //
-// A follower that stops reading blocks only the server's writer for that follower. relay closes the
-// connection if a write takes longer than stall. The server's own write deadline is not enough: it closes
-// only the pipe, which does not interrupt a blocked write to conn.
+// A follower that stops reading blocks only the server's writer for that follower. relay closes the connection
+// if a write takes longer than the stall timeout. The server's own write deadline is not enough: it closes only
+// the pipe, which does not interrupt a blocked write to conn.
 func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error {
 	closeBoth := func() {
 		conn.Close()
@@ -43,11 +43,12 @@ func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error
 	return errors.Join(in, out)
 }
 
-// pump copies from src to dst until either fails or is closed; a closed connection is not an error. Each
-// write must finish within stall.
+// pump copies from src to dst until either fails or is closed. A closed connection is not an error. Each write
+// must finish within the stall timeout.
 //
-// pump passes every chunk that it reads to the callback complete, and delays writing until the callback
-// returns true or the buffer is full. It avoids io.Copy, whose buffering depends on the connection types.
+// pump passes every chunk that it reads to the complete callback. It buffers the data until the callback
+// returns true, the buffer is full or reading fails. It avoids io.Copy, whose buffering depends on the
+// connection types.
 func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) error {
 	buf := make([]byte, relayBuffer)
 	held := 0
@@ -76,11 +77,12 @@ func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) er
 // The NATS protocol consists of lines. A MSG line ends with a length, and is followed by that many bytes
 // and CRLF.
 type framer struct {
-	line []byte // the incomplete current line
-	body int    // remaining bytes of the current message's payload
+	line []byte // the bytes read so far of an unfinished protocol line
+	body int    // bytes still to come of the current message's payload and its final CRLF
 }
 
-// complete consumes the next bytes and reports whether they end at a line or message boundary.
+// complete consumes the next bytes of the NATS server's output and reports whether they end at a message
+// boundary. A protocol line without a payload counts as a message.
 func (f *framer) complete(b []byte) bool {
 	for len(b) > 0 {
 		if f.body > 0 {
@@ -101,8 +103,8 @@ func (f *framer) complete(b []byte) bool {
 	return f.body == 0
 }
 
-// payloadSize returns the number of bytes, including the final CRLF, that follow a MSG line. It returns 0
-// for other lines.
+// payloadSize returns the number of bytes, including the final CRLF, that follow a MSG line of the NATS
+// protocol. It returns 0 for other lines and for an invalid or oversized length.
 func payloadSize(line []byte) int {
 	if !bytes.HasPrefix(line, []byte("MSG ")) {
 		return 0

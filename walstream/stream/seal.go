@@ -25,8 +25,8 @@ type Key struct {
 	Secret [32]byte
 }
 
-// Sealer seals (encrypts and authenticates) and opens the messages of one cluster. It is safe for
-// concurrent use.
+// Sealer encrypts, authenticates and decrypts the messages that one cluster sends through an external NATS
+// server. It is safe for concurrent use.
 type Sealer struct {
 	cluster string
 	keys    atomic.Pointer[sealKeys]
@@ -77,7 +77,7 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 // name.
 const sealedHead = 2 + 4 + 24
 
-// sealOverhead is the size of an encrypted [Whole] message minus the size of the record that it carries.
+// sealOverhead is the number of bytes that the message header and encryption add to an encoded transaction.
 const sealOverhead = sealedHead + chacha20poly1305.NonceSizeX + 2 + chacha20poly1305.Overhead
 
 // MaxMessage is the maximum size in bytes of a message sent to an external NATS server.

@@ -12,14 +12,15 @@ const (
 	maxClusterLen = 128
 )
 
-// validCluster reports whether id can be used as one token of a NATS subject.
+// validCluster reports whether id is a valid cluster ID: 1 to 128 ASCII letters, digits, hyphens and
+// underscores. Such an ID is safe to use as one token of a NATS subject.
 func validCluster(id string) bool {
 	const allowed = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	return id != "" && len(id) <= maxClusterLen && strings.TrimLeft(id, allowed) == ""
 }
 
-// subject returns lsnode.CLUSTER.DB. Dots separate tokens in NATS, so each dot in the database name is
-// replaced by a tilde, which valid names never contain.
+// subject returns the NATS subject of a database, lsnode.CLUSTER.DB. Dots separate tokens in NATS, so each dot
+// in the database name is replaced by a tilde, which valid names never contain.
 func subject(cluster, db string) string {
 	return subjectRoot + cluster + "." + strings.ReplaceAll(db, ".", "~")
 }
@@ -27,7 +28,8 @@ func subject(cluster, db string) string {
 // subjectAll returns a wildcard subject that matches all databases of a cluster.
 func subjectAll(cluster string) string { return subjectRoot + cluster + ".*" }
 
-// databaseOf is the inverse of subject.
+// databaseOf returns the name of the database that a NATS subject refers to. It fails if subj is not the
+// subject of a database in the given cluster.
 func databaseOf(cluster, subj string) (string, error) {
 	token, ok := strings.CutPrefix(subj, subjectRoot+cluster+".")
 	db := strings.ReplaceAll(token, "~", ".")

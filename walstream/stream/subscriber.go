@@ -16,37 +16,40 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// ErrLost means that the connection to the broker or the subscription failed, or could not be established.
+// ErrLost means that a subscriber could not connect or subscribe to the NATS server, or later lost its
+// connection or subscription.
 var ErrLost = errors.New("live stream lost")
 
 // SubscriberConfig configures a [Subscriber].
 type SubscriberConfig struct {
 	// Cluster is the cluster's ID. Required.
 	Cluster string
-	// Dial connects to a node's embedded broker. Exactly one of Dial and URL must be set.
+	// Dial connects to the NATS server embedded in the primary. Exactly one of Dial and URL must be set.
 	Dial pull.Dialer
 	// URL is the address of an external NATS server, as in [ExternalConfig].
 	URL string
 	// Login holds optional credentials and CA certificates for the external server.
 	Login Login
-	// Troubles records current problems with the external server. The default is a new Troubles that logs to
-	// Logger.
+	// Troubles tracks the current problems with the external NATS server. The default is a new tracker that
+	// logs to Logger.
 	Troubles *Troubles
 	// Sealer decrypts and authenticates messages. It is required with URL, and not used otherwise.
 	Sealer *Sealer
-	// Handle is called for each valid message, sequentially and in order. While it runs, up to Pending bytes of
-	// messages are buffered and further ones are dropped, so it should pass slow work to other goroutines. If
-	// it returns an error, Run returns that error. Required.
+	// Handle is called for each valid message, sequentially and in order. It should pass slow work to other
+	// goroutines: while it runs, new messages are buffered up to the Pending limit and then dropped. If it
+	// returns an error, [Subscriber.Run] stops with that error. Required.
 	Handle func(ctx context.Context, m *Message) error
-	// Ready, if set, is called once the broker has confirmed the subscription. Pull earlier transactions only
-	// after this call, so that none falls between the pull and the live stream.
+	// Ready, if set, is called once the NATS server has confirmed the subscription. Fetch earlier transactions
+	// from the primary only after this call. Otherwise a transaction that commits between the fetch and the
+	// subscription would be missed.
 	Ready func()
-	// Pending is how many bytes are buffered for Handle before messages are dropped. The default is 64 MiB.
+	// Pending is how many bytes of messages may wait for the Handle callback before further messages are
+	// dropped. The default is 64 MiB.
 	Pending int
 	// Timeout limits connecting and subscribing. The default is 5s.
 	Timeout time.Duration
-	// PingInterval is how often an idle broker is pinged. Run fails after two unanswered pings. The default is
-	// 2s.
+	// PingInterval is how often the NATS server is pinged. [Subscriber.Run] fails after two unanswered pings.
+	// The default is 2s.
 	PingInterval time.Duration
 	// Logger receives reports of dropped and rejected messages. By default nothing is logged.
 	Logger *slog.Logger
@@ -73,11 +76,12 @@ func (c SubscriberConfig) withDefaults() (SubscriberConfig, error) {
 	return c, nil
 }
 
-// Subscriber receives the live stream of one broker.
+// Subscriber receives the primary's transactions from one NATS server, which is either embedded in the primary
+// or external.
 type Subscriber struct {
 	cfg     SubscriberConfig
-	refused atomic.Uint64 // messages that were corrupt, failed authentication or had an invalid subject
-	dropped atomic.Uint64 // messages dropped because Handle was too slow
+	refused atomic.Uint64 // number of messages rejected as corrupt, unauthenticated or otherwise invalid
+	dropped atomic.Uint64 // number of messages dropped because cfg.Handle was too slow
 }
 
 // NewSubscriber validates cfg and returns a subscriber without connecting.
@@ -89,10 +93,11 @@ func NewSubscriber(cfg SubscriberConfig) (*Subscriber, error) {
 	return &Subscriber{cfg: cfg}, nil
 }
 
-// Run connects, subscribes and passes messages to Handle. It returns nil when ctx is done, Handle's error
-// if that fails, and [ErrLost] if the connection cannot be established or is lost. It does not reconnect:
-// call Run again, and then pull the missed transactions. Handle is never called after Run returns. Run must
-// not be called concurrently.
+// Run connects, subscribes and passes messages to the Handle callback. It returns nil when ctx is done, the
+// callback's error if the callback fails, and [ErrLost] if the connection or subscription fails.
+//
+// Run does not reconnect: call it again, and then pull the missed transactions. Handle is never called after
+// Run returns. Run must not be called concurrently.
 func (s *Subscriber) Run(ctx context.Context) error {
 	nc, err := s.connect(ctx)
 	if err != nil {
@@ -136,14 +141,14 @@ func (s *Subscriber) connect(ctx context.Context) (*nats.Conn, error) {
 	if s.cfg.URL != "" {
 		return s.cfg.Login.Dial(ctx, s.cfg.URL, s.cfg.Timeout, opts...)
 	}
-	// cfg.Dial chooses the peer and the host name below is a placeholder. Skip its DNS lookup, which could take
-	// longer than a failover.
+	// cfg.Dial chooses the peer, so the host name in the NATS URL below is only a placeholder. Skip the DNS
+	// lookup of that name, which could take longer than a failover.
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return s.cfg.Dial(ctx) }
 	opts = append(opts, nats.SkipHostLookup(), nats.SetCustomDialer(ctxDialer{ctx, s.cfg.Timeout, dial}))
 	return nats.Connect("nats://node", opts...)
 }
 
-// subscribe subscribes to all databases and waits for the broker's confirmation.
+// subscribe subscribes to all databases of the cluster and waits for the NATS server's confirmation.
 func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 	sub, err := nc.SubscribeSync(subjectAll(s.cfg.Cluster))
 	if err == nil {
@@ -182,7 +187,8 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 		}
 		m, err := s.read(msg)
 		if err != nil {
-			// Any client of an external server can send invalid messages, so log only the 1st, 2nd, 4th, 8th and so on.
+			// An external NATS server may be shared, and its other clients could flood the log by sending
+			// invalid messages. To prevent that, log only the 1st, 2nd, 4th, 8th and so on.
 			if n := s.refused.Add(1); n&(n-1) == 0 {
 				s.cfg.Logger.Warn("refused a live message", "subject", msg.Subject, "refused", n, "error", err)
 			}
@@ -194,15 +200,18 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds the newly dropped messages of sub to s.dropped and logs their number. counted is the
-// subscription's total at the previous call, and the result is the new total.
+// countDropped adds the messages that the subscription has dropped since the previous call to s.dropped, and
+// logs their number. The counted argument is the subscription's total at the previous call, and the result is
+// the new total.
 //
-// Polling the total is more reliable than watching for nats.ErrSlowConsumer. The NATS client clears that
-// error as soon as a message fits in its buffer again.
+// Polling the total is more reliable than watching for nats.ErrSlowConsumer. The NATS client clears that error
+// as soon as a message fits in its buffer again.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {
-		return counted // an error means that the subscription has ended
+		// Keep the previous total: either no further message was dropped, or sub.Dropped failed because the
+		// subscription has ended.
+		return counted
 	}
 	s.dropped.Add(uint64(n - counted))
 	s.cfg.Logger.Warn("this node cannot keep up with the live stream", "dropped", n-counted)

@@ -37,7 +37,7 @@ const (
 	opPublishLarge = "publish large transactions"
 )
 
-// impactNote explains to the operator how a problem affects the cluster.
+// impactNote explains to the operator how a problem with the external NATS server affects the cluster.
 const impactNote = "no commit is lost: meanwhile followers pull commits over the node-to-node port, up to a second later"
 
 // NewTroubles returns an empty Troubles for the server at url.
@@ -61,8 +61,8 @@ func (t *Troubles) String() string {
 	return strings.Join(append(texts, impactNote), "; ")
 }
 
-// Silent reports whether a problem blocks the live messages of at least one database. It returns false if t
-// is nil.
+// Silent reports whether a current problem prevents the NATS server from delivering the primary's messages for
+// at least one database. It returns false if t is nil.
 func (t *Troubles) Silent() bool {
 	if t == nil {
 		return false
@@ -70,8 +70,8 @@ func (t *Troubles) Silent() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for op := range t.all {
-		// A max_payload that is too small blocks nothing: large transactions are announced, and followers pull
-		// them.
+		// A max_payload that is too small does not stop delivery. For a transaction that exceeds it, the
+		// primary sends a short notice, and followers pull the transaction.
 		if op != opPublishLarge {
 			return true
 		}

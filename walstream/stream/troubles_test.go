@@ -70,7 +70,8 @@ func (d *logBuffer) count(text string) int {
 	return strings.Count(d.text.String(), text)
 }
 
-// pubSub is a publisher and a subscriber on one server, each with its own Troubles.
+// pubSub is a publisher and a subscriber on one NATS server. Each tracks its problems with the server
+// separately.
 type pubSub struct {
 	t                        *testing.T
 	url                      string
@@ -78,7 +79,7 @@ type pubSub struct {
 	in                       inbox
 	out                      *Publisher
 	pubTroubles, subTroubles *Troubles
-	ready                    atomic.Int64 // number of times the subscriber became ready
+	ready                    atomic.Int64 // number of times that the server has confirmed a subscription
 }
 
 // newPubSub starts a publisher and a subscriber. The subscriber reconnects in a loop, as it does in a node.
@@ -98,7 +99,7 @@ func newPubSub(t *testing.T, url string, login Login) *pubSub {
 	var running sync.WaitGroup
 	running.Go(func() {
 		for t.Context().Err() == nil {
-			_ = sub.Run(t.Context()) // the error is recorded in subTroubles
+			_ = sub.Run(t.Context()) // ignore the error: tests read it from l.subTroubles
 			time.Sleep(10 * time.Millisecond)
 		}
 	})
@@ -121,7 +122,8 @@ func (l *pubSub) waitHealthy() {
 	wiretest.Eventually(l.t, "nothing is wrong", func() bool { return l.pubTroubles.String() == "" && l.subTroubles.String() == "" })
 }
 
-// waitForTrouble waits until the description of troubles has contained each of the given strings.
+// waitForTrouble waits for each of the given strings in turn to appear in troubles.String(), which describes
+// the current problems with the NATS server.
 func (l *pubSub) waitForTrouble(troubles *Troubles, words ...string) {
 	l.t.Helper()
 	for _, word := range words {
@@ -231,7 +233,8 @@ func TestDeniedSubjectIsReported(t *testing.T) {
 	l.waitHealthy()
 }
 
-// A transaction that exceeds the server's max_payload is announced, so that followers pull it.
+// If a transaction exceeds the NATS server's max_payload, the publisher sends only a notice that tells
+// followers to pull it. Once the limit is raised, the publisher sends the whole transaction.
 func TestSmallMaxPayload(t *testing.T) {
 	s := natsWith(t, server.Options{MaxPayload: 10_000})
 	l := newPubSub(t, s.ClientURL(), Login{})
@@ -260,7 +263,7 @@ func TestSmallMaxPayload(t *testing.T) {
 	gets(Whole)
 }
 
-// MaxMessage is exactly the size of the largest sealed message.
+// The constant MaxMessage is exactly the size of the largest message after encryption.
 func TestMaxMessage(t *testing.T) {
 	sealed := sealer(t, cluster, 1).seal(nil, "db", wiretest.At(1, 1), encodeWhole(nil, make([]byte, MaxRecord)))
 	if len(sealed) != MaxMessage {

@@ -10,13 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append appends a transaction or an epoch record, which starts a new epoch without changing any page. If
-// t.Kind is KindBase, it calls [Log.Base] instead. encoded holds the records as produced by
-// [walstream.Encode]; if encoded is empty, Append encodes t itself. The transaction is written when Append
-// returns, and durable after [Log.Sync].
+// Append appends t to the log. t is a transaction, or an epoch record, which starts a new epoch without
+// changing any page. If t.Kind is KindBase, Append instead calls [Log.Base], which restarts the database's log.
 //
-// A transaction that does not follow the database's last one is rejected with [ErrGap]. After any other
-// error, such as a full disk, no part of the transaction is visible and Append may be retried, unless the
+// The encoded argument holds the records that [walstream.Encode] produced for t. If it is empty, Append encodes
+// t itself. The transaction is written when Append returns, and durable after [Log.Sync].
+//
+// A transaction that does not start at the database's last position is rejected with [ErrGap]. After any other
+// error, such as a full disk, no part of the transaction is visible. Append may then be retried, unless the
 // error is [ErrFailed] or [ErrClosed].
 func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	if t.Kind == walstream.KindBase {
@@ -142,9 +143,9 @@ func (l *Log) Base(h *walstream.Header) error {
 	return nil
 }
 
-// Void discards all transactions of db after the given position. If the log does not contain that position,
-// Void returns [ErrNotOnLine] or [ErrTruncated]. Other databases are not affected. The change is durable
-// when Void returns.
+// Void discards all transactions of db after the given position. It returns [ErrTruncated] if that position is
+// older than the log, and [ErrNotOnLine] if it is not in the database's history. Other databases are not
+// affected. The change is durable when Void returns.
 func (l *Log) Void(db string, after walstream.Position) error {
 	defer l.lockWriter(db).Unlock()
 	if l.Last(db) != after {
@@ -174,13 +175,15 @@ func (l *Log) putVoid(v *format.Void) error {
 // txnWriter writes the records of one transaction to the log. The caller must hold the database's writer
 // lock (see lockWriter) while using it.
 type txnWriter struct {
-	log         *Log
-	name        string
-	seq         walstream.Sequence
-	start       format.Location // location of the first record; zero until it is written
-	written     uint64          // number of records written so far
-	countBefore uint64          // value of the log's frame counter, write.count, before the first record was written
-	done        bool            // the transaction's final record has been passed to add
+	log     *Log
+	name    string
+	seq     walstream.Sequence
+	start   format.Location // location of the first record; zero until it is written
+	written uint64          // number of records written so far
+	// countBefore is the log's count of appended frames (write.count) just before the transaction's first
+	// record was written. The finish method uses it to detect whether other frames have been appended since.
+	countBefore uint64
+	done        bool // set once the add method has accepted the transaction's final record
 	post        walstream.Position
 }
 
@@ -225,9 +228,9 @@ func (s *txnWriter) add(record []byte) error {
 
 // finish ends the transaction. It returns nil if the final record was written and err is nil.
 //
-// Otherwise it returns an error, and truncates the log to reclaim the space of the records written so far.
-// That is impossible if other frames were written between or after them. The records then stay, which is
-// harmless because readers skip incomplete transactions.
+// Otherwise it returns an error, and truncates the log to reclaim the space of the records written so far. It
+// cannot truncate if anything else has been appended since the first of those records. The records then stay,
+// which is harmless because readers skip incomplete transactions.
 func (s *txnWriter) finish(err error) error {
 	if err == nil && s.done {
 		return nil

@@ -18,9 +18,9 @@ type recordRef struct {
 // storedTxn is a complete transaction in the log.
 type storedTxn struct {
 	header walstream.Header
-	start  format.Location // location of its first record
+	start  format.Location // location of the transaction's first record
 	parts  []recordRef     // where each record is stored; nil if there is only one record
-	single rawRecord       // the single record, if parts is nil
+	single rawRecord       // the transaction's only record; unset if the transaction has several
 	buf    *[]byte         // read buffer for one record; reused for later transactions
 }
 
@@ -41,8 +41,9 @@ type assembler struct {
 	recordBuf []byte // buffer for one record of a large transaction
 }
 
-// next returns the database's next complete transaction or base record (see [Log.Base]). It returns io.EOF
-// at the end of the scan.
+// next returns the database's next complete transaction or base record (a record that restarts the database's
+// log; see [Log.Base]). It skips transactions that [Log.Void] has discarded, and returns io.EOF at the end of
+// the scan.
 func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {
@@ -64,8 +65,9 @@ func (a *assembler) next() (*storedTxn, error) {
 	}
 }
 
-// matchesName reports whether the record f carries the database name a.name. Comparing name hashes is not
-// enough, because they can collide. The record's CRC is not verified until the record is decoded.
+// matchesName reports whether the record f belongs to the database a.name. It compares the full name, because
+// the name hash in the record's header can collide. It does not verify the record's CRC, which is checked when
+// the record is decoded.
 func (a *assembler) matchesName(f *frame) (bool, error) {
 	at, want := walstream.RecordHeaderSize, walstream.RecordHeaderSize+1+len(a.name)
 	if f.size < want {
@@ -117,8 +119,8 @@ func (a *assembler) add(f frame) (*storedTxn, error) {
 	return e, nil
 }
 
-// records iterates over the verified records of the transaction. Each is valid until the next iteration.
-// segs must be consecutive and contain the whole transaction.
+// records iterates over the verified records of the transaction. Each record is valid until the next iteration.
+// segs must be consecutive log segments that contain the whole transaction.
 func (e *storedTxn) records(segs []*segment) iter.Seq2[rawRecord, error] {
 	return func(yield func(rawRecord, error) bool) {
 		if e.parts == nil {
