@@ -7,7 +7,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// BenchmarkAppend appends one-page transactions as a primary does: pre-encoded and without syncing.
+// BenchmarkAppend measures encoding a one-page transaction and appending it without syncing.
 func BenchmarkAppend(b *testing.B) {
 	rnd := newRand(b, 1)
 	l := openLog(b, b.TempDir(), Options{})

@@ -26,8 +26,8 @@ type history struct {
 	states []dbState
 }
 
-// dbState is one possible state of a database's log: it starts at the position begin and holds the
-// transactions txns. Transactions up to the position maxBase may be missing because they were trimmed.
+// dbState is one possible state of a database's log: a starting position (begin) and the transactions after it
+// (txns). Transactions up to the position in maxBase may be missing because they were trimmed.
 type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
@@ -232,8 +232,9 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// Allow the trimmed transactions to be missing from the earlier possible states too. This is more lenient
-	// than necessary: Trim syncs before it deletes, so recovery cannot produce those states.
+	// h.states lists the states in which recovery may find a database. Allow the trimmed transactions to be
+	// missing from all of them. This is more lenient than necessary: Trim syncs before it deletes, so only the
+	// latest state can lack these transactions.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -253,8 +254,9 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates is called after a sync, which leaves the current state as the only valid result of
-// recovery. It discards the older states, unless the simulated crash has already happened.
+// forgetOldStates is called after a sync. Recovery must now find each database in its latest state, so the
+// older states are no longer accepted. If the simulated crash came first, the sync did not reach the crashed
+// disk, and forgetOldStates does nothing.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

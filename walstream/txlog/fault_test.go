@@ -139,7 +139,8 @@ func TestFailedSync(t *testing.T) {
 	if err := l.Close(); !errors.Is(err, ErrFailed) {
 		t.Errorf("close: %v", err)
 	}
-	// Reopening the log must persist the data that the failed fsync dropped.
+	// The failed fsync left the last transaction readable in the page cache, but not on disk. Reopening the log
+	// must write it again, so that it survives a crash.
 	want = append(want, more...)
 	l = openLog(t, t.TempDir(), o)
 	expect(t, l, "a", walstream.Position{}, want)
@@ -243,8 +244,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Open rejects a record, segment or control frame with a newer format version, instead of truncating it
-// like an interrupted write.
+// Open rejects data with a newer format version instead of truncating it like an interrupted write. The test
+// covers a transaction record, a segment header and one of the log's metadata entries.
 func TestUnknownVersion(t *testing.T) {
 	crcOf := func(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 	rnd := newRand(t, 1)
@@ -328,7 +329,8 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// A footer torn by a crash loses no data, even if later segments are durable.
+// No data is lost if a crash cuts off the index (footer) at the end of a segment file, even if later segments
+// are durable.
 func TestTornFooter(t *testing.T) {
 	rnd := newRand(t, 1)
 	dir := t.TempDir()

@@ -29,12 +29,12 @@ type fileSystem interface {
 type file interface {
 	io.ReaderAt
 	io.WriterAt
-	// Truncate sets the size.
+	// Truncate sets the file's size.
 	Truncate(size int64) error
 	// Sync makes the content and size durable. After an error, the state of everything written since the last
 	// Sync is unknown.
 	Sync() error
-	// Size returns the size.
+	// Size returns the file's size in bytes.
 	Size() (int64, error)
 	// Close releases the file.
 	Close() error

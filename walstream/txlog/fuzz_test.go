@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sample returns the files of a two-segment log that contains every kind of frame.
+// sample returns the files of a two-segment log that contains transactions and every kind of metadata entry.
 func sample(t testing.TB) *memFS {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	m := newMemFS(rnd)

@@ -33,7 +33,7 @@ func reopen(t testing.TB, l *Log, dir string, o Options) *Log {
 	return openLog(t, dir, o)
 }
 
-// txn returns a transaction of n random pages that follows pre.
+// txn returns a transaction of n random pages that starts at the position pre.
 func txn(rnd *rand.Rand, db string, pre walstream.Position, n int) *walstream.Txn {
 	h := walstream.Header{
 		Database: db, Kind: walstream.KindPages, PageSize: pageSize, PageCount: uint32(n) + 5,
@@ -59,7 +59,8 @@ func txn(rnd *rand.Rand, db string, pre walstream.Position, n int) *walstream.Tx
 	}}
 }
 
-// epochRecord returns the epoch record that follows pre.
+// epochRecord returns a log entry that advances db from the position pre to the next epoch without changing any
+// page.
 func epochRecord(db string, pre walstream.Position) *walstream.Txn {
 	post := pre
 	post.Epoch++
@@ -114,7 +115,7 @@ func fill(t testing.TB, l *Log, rnd *rand.Rand, db string, n int) []*walstream.T
 	return out
 }
 
-// expect checks that exactly these transactions follow a position.
+// expect checks that the log of db holds exactly the wanted transactions after the given position.
 func expect(t testing.TB, l *Log, db string, after walstream.Position, want []*walstream.Txn) {
 	t.Helper()
 	i := 0

@@ -24,21 +24,27 @@ type Log struct {
 	logger      *slog.Logger
 	synced      func(time.Duration)
 
-	// Locks are acquired in this order: a database's writer lock (see lockWriter), write, files, mu.
+	// Locks are acquired in this order: first a database's writer lock (see lockWriter), then Log.write,
+	// Log.files and Log.mu.
 
-	// write is held while writing to the active segment. It determines the order of frames.
+	// write is held while appending to the newest segment file. It thus determines the order of entries in the
+	// log.
 	write struct {
 		sync.Mutex
-		// buf is a reused buffer in which put joins two frames into one write: a mark frame, which records how
-		// far the log is durable, and the frame being appended.
-		buf   []byte
-		mark  format.Location // how far the log was durable according to the last mark frame written
-		count uint64          // number of frames that put has written, not counting mark frames
+		// buf is a reused buffer that combines two entries into one write: a marker of how far the log is
+		// durable, and the entry being appended.
+		buf []byte
+		// mark is the location that was last recorded in the log itself as durable, for use by crash recovery.
+		mark format.Location
+		// count is the number of entries appended since Open, excluding the markers of how far the log is
+		// durable.
+		count uint64
 	}
 	prealloc preallocator
-	// files is held while segment files are synced, given their footer, truncated or removed.
+	// files serializes these operations on segment files: syncing, writing a footer, rolling back an incomplete
+	// transaction, deleting the oldest segment, and closing the log.
 	files sync.Mutex
-	// mu guards the in-memory state. It is never held during I/O.
+	// mu guards the in-memory state. It is never held during I/O on segment files.
 	mu struct {
 		sync.Mutex
 		index   *index.Index
@@ -47,7 +53,8 @@ type Log struct {
 		failed  error
 		dirty   map[string]struct{}       // databases with changes that are not durable yet
 		streams map[string]format.Partial // partly written transactions, by database
-		// Channels returned by Notify, by database. Each is closed when that database's log next changes.
+		// notify holds the channels that Notify has returned, by database. Each is closed when that database's
+		// log is next appended to, rewound or restarted.
 		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
@@ -58,13 +65,13 @@ type Log struct {
 	done       chan struct{} // closed when syncLoop has exited
 }
 
-// Open opens the log in dir, creating the directory if necessary. The caller must ensure that only one
-// process has the log open. Open truncates a torn tail left by a crash, and makes everything that remains
-// durable.
+// Open opens the log in dir, creating the directory if necessary. The caller must ensure that only one process
+// has the log open. Open truncates any incomplete write that a crash left at the end of the log, and makes
+// everything that remains durable.
 //
-// If Open finds damage in data that was durable, it returns a [CorruptError] instead of truncating. It does
-// not verify the records of segments that have a valid footer; damage there is reported when the records
-// are read.
+// If Open finds damage in data that is known to have been durable, it returns a [CorruptError] instead of
+// truncating. It does not verify the records of segment files that end in a valid index (footer). Damage there
+// is reported when the records are read.
 func Open(dir string, o Options) (*Log, error) {
 	o = o.withDefaults(dir)
 	if err := makeDir(dir); err != nil {
@@ -126,7 +133,9 @@ func (l *Log) Close() error {
 	if tail := l.mu.segs[len(l.mu.segs)-1]; tail.preallocEnd > tail.end && err == nil {
 		err = tail.file.Truncate(tail.end)
 	}
-	for _, s := range l.mu.segs { // Reading segs without l.mu is safe: the log is closed, so the slice no longer changes.
+	// Reading segs without l.mu is safe, because every change to the slice requires l.write or l.files, and
+	// both are held here.
+	for _, s := range l.mu.segs {
 		err = errors.Join(err, s.release())
 	}
 	if err != nil {
@@ -194,8 +203,9 @@ func (l *Log) Databases() []string {
 // database name.
 const anyDatabase = ""
 
-// Notify returns a channel that is closed at the next change to the log of db. Call it before reading to
-// the end of the log, so that no change is missed.
+// Notify returns a channel that is closed at the next change to the log of db. Deleting old segments with
+// [Log.Trim] does not count as a change. Call Notify before reading to the end of the log, so that no change is
+// missed.
 func (l *Log) Notify(db string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -207,8 +217,8 @@ func (l *Log) Notify(db string) <-chan struct{} {
 	return ch
 }
 
-// changedLocked is called after a frame has changed the log of db. It marks db as unsynced, notes db for
-// the active segment's footer, and wakes the callers of Notify.
+// changedLocked is called after an append has changed the log of db. It marks db as unsynced, adds db to the
+// databases that the current segment's index will list, and wakes the callers of Notify.
 func (l *Log) changedLocked(db string) {
 	l.tailLocked().touched[db] = struct{}{}
 	l.mu.dirty[db] = struct{}{}

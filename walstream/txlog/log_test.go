@@ -194,8 +194,8 @@ func follow(l *Log, name string, n int) error {
 	return nil
 }
 
-// If Void discards the position that a reader has reached, the reader gets ErrNotOnLine. A reader at an
-// earlier position continues with the newly appended transactions.
+// A database's log can be rewound with Log.Void while it is being read. A reader that has passed the new end
+// gets ErrNotOnLine. A reader that has not continues with the newly appended transactions.
 func TestVoidUnderReaders(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 3 << 10})
@@ -419,7 +419,7 @@ func TestReadAheadEndsInHead(t *testing.T) {
 		}
 	}
 	want = append(want, fill(t, l, rnd, name, 1)...)
-	// enough data that refilling the read-ahead buffer overwrites all of it
+	// Append enough data that the next refill of the read-ahead buffer overwrites the whole buffer.
 	fill(t, l, rnd, "other", 2*readAhead/pageSize)
 	want = append(want, fill(t, l, rnd, name, 1)...)
 	expect(t, l, name, walstream.Position{}, want)

@@ -43,8 +43,8 @@ type memFile struct {
 	fs     *memFS
 	data   []byte
 	synced []byte // the content as of the last successful Sync
-	// lost holds the offsets of bytes dropped by a failed Sync. As in the kernel's page cache, they remain
-	// readable but no later Sync writes them.
+	// lost holds the offsets of bytes that a failed Sync did not persist. As in the kernel's page cache, they
+	// remain readable, but later Syncs skip them until they are written again.
 	lost map[int]bool
 }
 

@@ -28,7 +28,8 @@ type model struct {
 // timeline is the expected log of one database.
 type timeline struct {
 	base walstream.Position
-	// Header of the record that ends at the position base. Its Kind is 0 if there is no such record.
+	// head is the header of the entry that ends where this timeline starts. Its Kind is 0 if there is no such
+	// entry.
 	head walstream.Header
 	txns []*walstream.Txn
 }
@@ -133,8 +134,8 @@ func (m *model) step(t *testing.T, name string) string {
 	}
 }
 
-// append appends a transaction of n pages, or an epoch record if n is 0, using a randomly chosen append
-// method.
+// append appends a transaction of n pages, using a randomly chosen append method. If n is 0, it appends an
+// entry that only starts a new epoch.
 func (m *model) append(t *testing.T, name string, n int) {
 	l := m.timeline(name)
 	x := txn(m.rnd, name, l.last(), n)

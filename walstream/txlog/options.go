@@ -9,16 +9,16 @@ import (
 
 // Options configure a log.
 type Options struct {
-	// SegmentSize is the number of bytes after which a new segment file is started. A segment can exceed this
-	// size by its last record. Open normally scans only the last segment, so a smaller size makes Open faster.
-	// The default is 64 MiB.
+	// SegmentSize is how many bytes are appended to a segment file before a new one is started. A record is
+	// never split, so a file can exceed this size. Open normally scans only the last segment, so a smaller size
+	// makes Open faster. The default is 64 MiB.
 	SegmentSize int64
-	// Logger receives a report when Open truncates a torn tail, when a segment's footer cannot be written, and
-	// when the log fails (see [ErrFailed]). By default nothing is logged.
+	// Logger receives a report when Open truncates an incomplete write left by a crash, when a segment's index
+	// (footer) cannot be written, and when the log fails (see [ErrFailed]). By default nothing is logged.
 	Logger *slog.Logger
 
-	// Synced, if set, receives the duration of each successful fsync that serves calls to [Log.Sync]. The time
-	// spent on finishing full segments is not included. It must not block.
+	// Synced, if set, receives the duration of each successful fsync of the newest segment file on behalf of
+	// [Log.Sync]. Time spent syncing older, full segments is not included. The function must not block.
 	Synced func(time.Duration)
 
 	fs fileSystem // defaults to the real directory

@@ -14,23 +14,26 @@ const (
 	smallSyncLimit = 64 << 10
 )
 
-// preallocator writes zeros after the last record, for later records to overwrite. An fsync then has no new
-// file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
-// preallocation because it would write every byte twice. The field zeros is guarded by Log.write.
+// preallocator writes zeros after the log's last record, for later records to overwrite. An fsync then has no
+// new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
+// preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	small atomic.Bool // the last fsync covered fewer than smallSyncLimit bytes
+	// small enables preallocation. It is set after an fsync that covered fewer than smallSyncLimit bytes of a
+	// single segment.
+	small atomic.Bool
 	zeros []byte
 }
 
-// synced is called after an fsync has made the log between from and to durable. It enables preallocation if
+// synced is called after an fsync has made the range [from, to) of the log durable. It enables preallocation if
 // that range is smaller than smallSyncLimit and within one segment, and disables it otherwise.
 func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }
 
-// extend writes preallocSize zeros to s at offset end, if preallocation is enabled and the records have
-// used up the previous zeros. If the write fails, for example on a full disk, extend truncates the file
-// back to end. It returns an error only if that truncation fails.
+// extend preallocates more space in the segment s, whose records stop at the offset given by end. It writes
+// preallocSize zeros there if preallocation is enabled and the records have used up the previous zeros. If the
+// write fails, for example on a full disk, extend truncates the new zeros. It returns an error only if that
+// truncation fails.
 func (r *preallocator) extend(s *segment, end int64) error {
 	if end <= s.preallocEnd || !r.small.Load() {
 		return nil

@@ -12,14 +12,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/index"
 )
 
-// Since iterates over the transactions of db after the given position, up to the end of the log as of the
-// start of the iteration. If [Log.Void] discards later transactions meanwhile, the iteration continues with
-// those that replace them. The pages of large transactions are read on demand. The caller may retain a
-// transaction that consists of one record; the pages of a larger one are readable only until the next
-// iteration.
+// Since iterates over the transactions of db after the given position. It stops where the log ended when the
+// loop started. If [Log.Void] discards transactions that the loop has not reached yet, the loop continues with
+// any that have replaced them.
 //
-// The iteration ends at the first error: [ErrTruncated], [ErrNotOnLine] (also if the position reached is
-// discarded during the iteration), a [CorruptError] with the file and offset, or [ErrClosed].
+// The caller may retain a transaction that is stored as a single record. The pages of a larger transaction are
+// read on demand, and are readable only until the loop advances.
+//
+// The loop ends at the first error: [ErrTruncated], [ErrNotOnLine], a [CorruptError] with the file and offset,
+// or [ErrClosed]. ErrNotOnLine also occurs if Void discards the transaction that was yielded last.
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		l.walk(db, after, false, func(e *storedTxn, segs []*segment, err error) bool {
@@ -32,8 +33,8 @@ func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Tx
 	}
 }
 
-// Records is like [Log.Since] but yields encoded records, ready to send. Each record has been verified and
-// is valid until the next iteration. Unless an error occurs, the sequence ends at a transaction boundary.
+// Records is like [Log.Since] but yields encoded records, ready to send. Each record has been verified and is
+// valid only until the loop advances. Unless an error occurs, the sequence ends at a transaction boundary.
 func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		l.walk(db, after, true, func(e *storedTxn, segs []*segment, err error) bool {
@@ -51,9 +52,9 @@ func (l *Log) Records(db string, after walstream.Position) iter.Seq2[[]byte, err
 	}
 }
 
-// Written returns the sorted numbers of the pages that the transactions between two positions wrote. It
-// returns the same errors as [Log.Since], and also [ErrNotOnLine] if the log does not contain the end
-// position.
+// Written returns the sorted numbers of the pages written between two positions of db. If the positions are
+// equal, it returns nil without checking the log. Otherwise it returns the same errors as [Log.Since], and also
+// [ErrNotOnLine] if the log does not contain the end position.
 func (l *Log) Written(db string, after, until walstream.Position) (pages []uint32, err error) {
 	reached := after
 	if after == until {
@@ -109,8 +110,9 @@ func (l *Log) FindChecksum(db string, sum walstream.Checksum) (at walstream.Posi
 	return at, err
 }
 
-// floor returns the last position of db that satisfies the predicate within. The predicate must be
-// monotonic: once false for a position, it is false for all later ones.
+// floor returns the last position of db that satisfies the given predicate. The predicate must be monotonic:
+// once false for a position, it is false for all later ones. floor returns false if no position satisfies it or
+// the log cannot be read.
 func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.Position, bool) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)
@@ -148,8 +150,8 @@ type view struct {
 	asm      assembler
 }
 
-// newViewLocked returns a view that extends from the given location to the end of the database's log. Its
-// segments stay open until the view is closed.
+// newViewLocked returns a reader's snapshot of one database's log, from the given location to the end. The
+// segment files in that range stay open until the snapshot is closed.
 func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
 	v := &view{log: l, st: st, timeline: st.Line}
 	for _, s := range l.mu.segs {
@@ -178,17 +180,19 @@ func (v *view) close() {
 	}
 }
 
-// changed reports whether Void or Base has discarded transactions of the database since the view was created.
+// changed reports whether the database's log has been rewound or restarted since the snapshot v was taken.
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
 	return v.st.Line != v.timeline
 }
 
-// walk calls visit for each transaction of db after the given position, until visit returns false. If an
-// error occurs, it calls visit with the error and stops. If Void or Base discards transactions of db
-// meanwhile, walk looks up the last visited position again and continues from there. If transient is set,
-// buffers are reused and the arguments of visit are valid only during the call.
+// walk calls visit for each transaction of db after the given position, until visit returns false. If an error
+// occurs, it calls visit with the error and stops.
+//
+// The log of db may be rewound or restarted meanwhile. walk then looks up the last visited position again and
+// continues from there. If transient is set, buffers are reused and the arguments of visit are valid only
+// during the call.
 func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
@@ -211,8 +215,8 @@ func (l *Log) walk(db string, after walstream.Position, transient bool, visit fu
 	}
 }
 
-// viewAfter returns a view that starts at or before the transaction following the given position, or nil if
-// no transaction follows it.
+// viewAfter returns a snapshot of the log of db for reading the transactions after the given position. The
+// snapshot may start with earlier transactions. It is nil if the position is the end of the log.
 func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -234,9 +238,9 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	return l.newViewLocked(st, from), nil
 }
 
-// walk calls visit for each transaction in the view after the given position, and returns the position
-// reached. The boolean result is true if Void or Base has made the view stale; the caller must then resume
-// with a new view.
+// walk calls visit for each transaction in the snapshot v after the given position, and returns the position
+// reached. The boolean result is true if the database's log was rewound or restarted after v was taken. The
+// caller must then resume with a new snapshot.
 func (v *view) walk(after walstream.Position,
 	visit func(*storedTxn, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false
@@ -269,8 +273,8 @@ func (v *view) walk(after walstream.Position,
 	}
 }
 
-// voidAfter builds the control frame that discards all transactions of db after the given position. The
-// caller holds the database's writer lock.
+// voidAfter builds, but does not write, the log entry that discards all transactions of db after the given
+// position. The caller holds the database's writer lock.
 func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, error) {
 	var from format.Location
 	var failed error
@@ -291,7 +295,7 @@ func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, erro
 }
 
 // headerAt returns the header of the transaction that ends at pos, or [ErrNotOnLine] if the log does not
-// contain pos.
+// contain pos. The header is zero if the log starts at pos and has no header for that position.
 func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, error) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)

@@ -30,8 +30,9 @@ type segmentFile struct {
 	seg     *segment
 }
 
-// recover opens all segments and rebuilds the index. It reads a segment's footer if there is a valid one,
-// and otherwise scans the segment. It truncates a tail torn by a crash.
+// recover opens all segment files and rebuilds the index. It uses the index stored at the end of a segment (the
+// footer) if that is valid, and otherwise scans the segment. It truncates any incomplete write that a crash
+// left at the end of the log.
 //
 // It then rewrites and syncs all data that is not known to be durable. Syncing alone is not enough: after a
 // failed writeback, the kernel may treat a cached page as clean although it never reached the disk.
@@ -55,7 +56,8 @@ func (l *Log) recover() error {
 	return err
 }
 
-// list opens all segment files and reads their headers.
+// list opens all segment files and reads their headers. If a segment is missing, it removes the later ones, or
+// fails if the missing data is known to have been durable.
 func (r *recovery) list() error {
 	names, err := r.log.fs.List()
 	if err != nil {
@@ -106,7 +108,8 @@ func (f *segmentFile) readHead() error {
 	return nil
 }
 
-// loadSegment adds the i-th segment to the index.
+// loadSegment adds the i-th segment to the index. If it finds an incomplete write left by a crash, it truncates
+// the log there.
 func (r *recovery) loadSegment(i int) error {
 	f := r.files[i]
 	if f.headErr != nil {
@@ -139,9 +142,9 @@ func (r *recovery) loadSegment(i int) error {
 	return nil
 }
 
-// loadRoster reads the roster frames at the start of the segment, and returns the offset at which they end.
-// Each holds the header of one database's last transaction before the segment. If f is the oldest segment,
-// these headers become the databases' starting positions in the index.
+// loadRoster reads the segment's roster: the list, at the start of the file, of each database's last
+// transaction header before this segment. It returns the offset at which the list ends. If f is the oldest
+// segment, the headers become the databases' starting positions in the index.
 func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -170,8 +173,8 @@ func readRoster(s *scanner, n uint32) ([]walstream.Header, error) {
 	return out, nil
 }
 
-// nextControl reads the next frame, which must be a control frame rather than a record, and returns its
-// kind and body.
+// nextControl reads the next log entry, which must be a control frame (the log's own metadata) rather than a
+// transaction record. It returns the frame's kind and body.
 func nextControl(s *scanner) (byte, []byte, error) {
 	f, err := s.next()
 	if errors.Is(err, io.EOF) {
@@ -191,8 +194,8 @@ func nextControl(s *scanner) (byte, []byte, error) {
 	return kind, body, nil
 }
 
-// loadFooter adds a sealed segment to the index from its footer. It returns false if the segment has no
-// valid footer.
+// loadFooter adds a segment to the index without scanning it, by reading the footer that summarizes a full
+// segment. It returns false if the segment has no valid footer.
 func (r *recovery) loadFooter(f *segmentFile) (bool, error) {
 	if f.size < format.HeadSize+format.FooterTail {
 		return false, nil
@@ -226,8 +229,8 @@ func (r *recovery) loadFooter(f *segmentFile) (bool, error) {
 	return true, nil
 }
 
-// scan reads a segment up to limit and adds its frames to the index. It returns the offset at which the
-// valid frames end.
+// scan reads a segment up to the offset limit and adds its entries to the index. It returns the offset at which
+// the valid entries end.
 func (r *recovery) scan(f *segmentFile, limit int64) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{limit}, at: format.Location{Seg: f.no, Off: f.seg.begin},
 		transient: true}
@@ -249,7 +252,7 @@ func (r *recovery) scan(f *segmentFile, limit int64) (int64, error) {
 	}
 }
 
-// indexFrame adds one frame to the index.
+// indexFrame updates the recovered state with one log entry, whose bytes are in b.
 func (r *recovery) indexFrame(seg *segment, f frame, b []byte) error {
 	if f.isRecord() {
 		record, err := walstream.DecodeRecord(b)
@@ -279,8 +282,8 @@ func (r *recovery) indexFrame(seg *segment, f frame, b []byte) error {
 	return nil
 }
 
-// indexRecord tracks partial transactions, and adds a transaction to the index when its last record is
-// seen.
+// indexRecord processes one record of a transaction, which may consist of several. It adds the transaction to
+// the index when it sees the final record.
 func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) error {
 	name := record.Database
 	p, known := r.partial[name]

@@ -57,9 +57,9 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// A crash can explain damage at the start of the oldest file only if that file is segment 1, whose
-	// creation may have been interrupted. Any other oldest file was durable before Trim deleted its
-	// predecessors.
+	// beyond is true if the log is known to have been durable past the damage, which rules out a crash as the
+	// cause. That holds for damage at the start of the oldest file, because Trim syncs a segment before
+	// deleting its predecessor. The exception is segment 1, which never had a predecessor.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {
@@ -100,9 +100,11 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond reports whether f shows that the log was once durable beyond the location at. There are two
-// kinds of evidence: a mark frame, at or after offset from, that records a later durable location; or a
-// footer, if f is a later segment than at.Seg.
+// durableBeyond reports whether the segment file f proves that the log was once durable past the given
+// location. There are two kinds of proof:
+//   - A durability marker that names a later location. The search for markers starts at the given file offset.
+//   - A footer, if the given location is in an earlier segment. A footer is written only after all preceding
+//     data is durable.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
@@ -126,7 +128,7 @@ func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location)
 	return false, nil
 }
 
-// finish makes all recovered data durable and ensures that there is an active segment.
+// finish makes all recovered data durable and ensures that there is a segment to append to.
 func (r *recovery) finish() error {
 	l := r.log
 	for _, f := range r.files {
@@ -158,7 +160,7 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// startSegment creates a new active segment after the n existing ones, which are all full. If n is 0, it
+// startSegment creates a new segment to append to, after the n existing ones, which are all full. If n is 0, it
 // creates segment 1.
 func (r *recovery) startSegment(n int) error {
 	r.log.mu.index = r.index

@@ -26,18 +26,17 @@ type segment struct {
 	// when an incomplete transaction, which no reader has seen, is rolled back.
 	end int64
 
-	// preallocEnd is the offset at which the preallocated zeros after the records end. There are no such zeros
-	// if it is not greater than end. It is guarded by Log.write.
+	// preallocEnd is the offset at which the preallocated zeros stop. The zeros follow the records, so there
+	// are none unless preallocEnd is greater than segment.end. It is guarded by Log.write.
 	preallocEnd int64
 
 	// sealed and nameDurable are guarded by Log.files.
 	sealed      bool // the segment is full and synced, and has a footer unless writing it failed
 	nameDurable bool // the directory entry has been synced
 
-	// The following three fields are guarded by Log.mu. touched is the set of databases whose log was changed
-	// by a frame in this segment. footer is the segment's encoded index, held from the creation of the next
-	// segment until seal writes it to the file. footerSize is the footer's size in bytes once the segment is
-	// sealed.
+	// The following three fields are guarded by Log.mu. touched is the set of databases whose log changed in
+	// this segment. footer is the segment's encoded index, held from the creation of the next segment until it
+	// is written to the file. footerSize is then set to the footer's size in bytes.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64
@@ -117,8 +116,7 @@ func (f *frame) database() uint32 { return walstream.RecordDatabase(f.head) }
 
 const readAhead = 64 << 10
 
-// scanner steps through the frames of consecutive segments. It is not safe for
-// concurrent use.
+// scanner steps through the entries (frames) of consecutive segment files. It is not safe for concurrent use.
 type scanner struct {
 	segs []*segment
 	ends []int64 // for each segment, the offset at which this scan stops
@@ -171,8 +169,8 @@ func (s *scanner) fail(err error) error {
 	return s.failed
 }
 
-// load returns all bytes of the frame last returned by next. The caller may retain them unless s.transient
-// is set.
+// load returns all bytes of f, which must be the frame that s.next returned last. The caller may retain the
+// bytes unless s.transient is set.
 func (s *scanner) load(f *frame) ([]byte, error) {
 	s.at = f.at
 	b, err := s.peek(f.size)
@@ -183,7 +181,7 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	return b, nil
 }
 
-// prefix returns the first n bytes of f, which must be the frame last returned by next. Reading may
+// prefix returns the first n bytes of f, which must be the frame that s.next returned last. Reading may
 // overwrite the buffer that f.head refers to, so prefix also updates f.head.
 func (s *scanner) prefix(f *frame, n int) ([]byte, error) {
 	after := s.at

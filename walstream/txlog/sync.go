@@ -49,8 +49,8 @@ func (l *Log) syncedLocked() bool {
 	return format.Location{Seg: tail.no, Off: tail.end} == l.mu.durable
 }
 
-// syncLoop runs fsyncs for the callers of Sync, and syncs full segments and writes their footers. Open
-// starts it; Close stops it and waits for it to exit.
+// syncLoop runs fsyncs for the callers of Sync. It also syncs each segment that has become full and appends its
+// index (footer). Open starts the loop; Close stops it and waits for it to exit.
 func (l *Log) syncLoop(ctx context.Context) {
 	defer close(l.done)
 	for {
@@ -71,8 +71,9 @@ func (l *Log) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncRound syncs any full segments and writes their footers. If callers of Sync are waiting, it also syncs
-// the active segment and wakes them. Callers that arrive meanwhile wait for the next round.
+// syncRound syncs any segments that have become full and appends their indexes (footers). If callers of Sync
+// are waiting, it also syncs the newest segment and wakes those callers. Callers that arrive meanwhile wait for
+// the next call of syncRound.
 func (l *Log) syncRound() {
 	l.files.Lock()
 	defer l.files.Unlock()
@@ -108,8 +109,8 @@ func (l *Log) syncRound() {
 	close(r.done)
 }
 
-// markDurableLocked advances the durable position of each database that the completed fsync covered, and
-// queues those databases' names for every [Tail] to report.
+// markDurableLocked is called after a successful fsync. It advances the durable position of each database that
+// the fsync covered. It also passes the names of the changed databases to every subscriber (see [Tail]).
 func (l *Log) markDurableLocked() {
 	l.mu.index.Moves++
 	for name := range l.mu.dirty {
@@ -128,11 +129,12 @@ func (l *Log) markDurableLocked() {
 	}
 }
 
-// syncFiles syncs each full segment that is not sealed yet, in order, and writes its footer. If tail is set,
-// it then syncs the active segment.
+// syncFiles syncs each full segment that is not finished yet, in order, and appends its index (footer). If tail
+// is set, it then syncs the newest segment. The caller holds l.files.
 //
-// If the newest segment's name is not durable yet, it syncs the directory first, because recovery treats a
-// footer as proof that no earlier segment is missing. The caller holds l.files.
+// If the newest segment's directory entry is not durable yet, syncFiles syncs the directory first. Otherwise a
+// crash could keep a segment with a footer but lose an earlier file. Recovery would report that as corruption,
+// because it takes a footer as proof that all earlier data was durable.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {
@@ -160,9 +162,9 @@ func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	return nil
 }
 
-// seal syncs the records of a full segment and then appends its footer. Failing to write the footer, for
-// example on a full disk, is only logged: the next Open rebuilds the footer by scanning the segment. The
-// caller holds l.files.
+// seal syncs the records of a full segment and then appends the segment's index (footer). If the footer cannot
+// be written, for example on a full disk, seal removes the partial footer and logs a warning. The next Open
+// rebuilds the footer by scanning the segment. The caller holds l.files.
 func (l *Log) seal(s *segment) error {
 	name := segmentName(s.no)
 	if err := s.file.Sync(); err != nil {

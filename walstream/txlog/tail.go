@@ -10,10 +10,10 @@ import (
 // concurrent use.
 type Tail struct {
 	log      *Log
-	advanced map[string]struct{} // databases with durable data that Next has not reported yet; guarded by log.mu
+	advanced map[string]struct{} // databases for the Next method to report; filled after each fsync; guarded by log.mu
 }
 
-// Tail returns a new Tail of the log. The caller must close it.
+// Tail returns a new subscription that reports which databases have new durable data. The caller must close it.
 func (l *Log) Tail() *Tail {
 	t := &Tail{log: l, advanced: map[string]struct{}{}}
 	l.mu.Lock()
@@ -29,9 +29,12 @@ func (t *Tail) Close() {
 	delete(t.log.mu.tails, t)
 }
 
-// Next returns the names of the databases with data that became durable since the previous call, or since
-// [Log.Tail]. It blocks until there is at least one, and syncs the log itself if there are unsynced
-// appends. It returns an error if ctx is done or [Log.Sync] fails.
+// Next returns the names of the databases with data that became durable since the previous call, or since the
+// Tail was created. The result can also name a database whose new data arrived during the last fsync and is not
+// durable yet.
+//
+// Next blocks until there is at least one name, and meanwhile syncs any unsynced appends itself. It returns an
+// error if ctx is done or [Log.Sync] fails.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)

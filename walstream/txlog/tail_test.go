@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// A Tail syncs and reports appends, including those that another caller has already synced.
+// Tail.Next syncs the log and returns the names of the databases that were appended to. That includes appends
+// that another caller has already synced.
 func TestTail(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{})

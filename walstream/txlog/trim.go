@@ -16,16 +16,19 @@ type Dropped struct {
 	Database string
 	From, To walstream.Position // result of Log.First before and after trimming
 	Keep     walstream.Position // the caller asked to retain everything after this position
-	Early    bool               // Trim's size limit forced it to delete transactions after Keep
+	// Early is true if Trim, to meet its size limit, deleted transactions that the caller had asked to retain.
+	Early bool
 }
 
-// Trim deletes whole segments, oldest first. A segment is deleted if, for every database, its transactions
-// in the segment end at or before keep(db); a zero position retains everything. If maxBytes is positive,
-// segments are also deleted regardless of keep while the log is larger than maxBytes; see [Dropped.Early].
+// Trim deletes whole segment files, oldest first. For each database, the keep callback returns the position
+// after which transactions must be retained; zero retains them all. Trim stops at the first segment that holds
+// such a transaction. The callback runs with no locks held.
 //
-// Trim never deletes the active segment, or one in which a transaction still being written began. A
-// database retains its last position even if none of its transactions remain. keep is called with no locks
-// held.
+// If maxBytes is positive, Trim ignores the callback's limits while the log is larger than maxBytes; see
+// [Dropped.Early].
+//
+// Trim never deletes the newest segment, or a segment that holds part of a transaction still being written. A
+// database retains its last position even if none of its transactions remain.
 func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]Dropped, error) {
 	dropped := map[string]*Dropped{}
 	var err error
@@ -43,7 +46,8 @@ func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]D
 	return out, nil
 }
 
-// Exceeds reports whether the log is larger than maxBytes and [Log.Trim] could delete its oldest segment.
+// Exceeds reports whether the log is larger than maxBytes and has a segment that [Log.Trim] could delete to
+// meet that limit.
 func (l *Log) Exceeds(maxBytes int64) bool {
 	oldest, next, size, err := l.oldest()
 	if err != nil || oldest == nil {
@@ -53,9 +57,9 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 	return size > maxBytes
 }
 
-// Grown returns approximately how many bytes the log has grown, counting all databases, since db was at the
-// given position. It returns 0 if that is still the last position of db, and math.MaxInt64 if the log does
-// not reach back to that position.
+// Grown estimates how many bytes of log lie ahead of a reader of db at the given position. It measures from the
+// next transaction of db to the end of the log, including other databases' data. It returns 0 if the reader is
+// at the last position of db, and math.MaxInt64 if the log does not reach back to the reader's position.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,8 +97,8 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
-	// Once the oldest segment is deleted, the frames at the start of the next segment are the only record of
-	// each database's position at that point. Make them durable first.
+	// Each segment starts with a list of the databases' positions. Once the oldest segment is deleted, recovery
+	// depends on the list in the second segment, so make that list durable first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}
@@ -123,8 +127,8 @@ func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	return segs[0], segs[1], size, nil
 }
 
-// roster reads the frames at the start of the segment. For each database name, it returns the header of the
-// last transaction before the segment.
+// roster reads the list at the start of the segment that holds each database's last transaction header before
+// this segment. It returns the headers by database name.
 func (s *segment) roster() (map[string]walstream.Header, error) {
 	scan := &scanner{segs: []*segment{s}, ends: []int64{s.begin}, at: format.Location{Seg: s.no, Off: format.HeadSize}}
 	headers, err := readRoster(scan, s.head.Rosters)
@@ -138,8 +142,8 @@ func (s *segment) roster() (map[string]walstream.Header, error) {
 	return m, nil
 }
 
-// canDropBefore reports whether all segments before segment no can be deleted without losing a transaction
-// that must be retained.
+// canDropBefore reports whether all segments older than the given segment number can be deleted without losing
+// a transaction that must be retained.
 func (l *Log) canDropBefore(no uint64, roster map[string]walstream.Header, kept map[string]walstream.Position) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -155,7 +159,8 @@ func (l *Log) canDropBefore(no uint64, roster map[string]walstream.Header, kept 
 	return true
 }
 
-// drop deletes the oldest segment and records in dropped what each database lost.
+// drop deletes the oldest segment and reports whether it did. It updates the dropped map with the range of
+// positions that each database lost.
 func (l *Log) drop(oldest *segment, roster map[string]walstream.Header, kept map[string]walstream.Position,
 	dropped map[string]*Dropped) (bool, error) {
 	l.files.Lock()

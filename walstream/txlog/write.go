@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// put appends one frame to the log, starting a new segment if the active one is full. If more of the log
-// has become durable, it first writes a mark frame, which records the durable location for crash recovery.
+// put appends one entry (frame) to the log, starting a new segment if the current one is full. If more of the
+// log has become durable, it first writes a marker that records the durable location for crash recovery.
 //
 // On success it calls publish with the frame's start and end while holding l.mu. On error the frame is not
 // visible. The caller holds l.write.
@@ -26,7 +26,7 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 			return err
 		}
 	}
-	begin := tail.end // safe without l.mu: end changes only under l.write
+	begin := tail.end // reading tail.end without l.mu is safe, because it changes only under l.write
 	b := frame
 	if durable != l.write.mark {
 		b = append(format.AppendMark(l.write.buf[:0], durable), frame...)
@@ -47,8 +47,8 @@ func (l *Log) put(frame []byte, publish func(at, end format.Location)) error {
 	return nil
 }
 
-// writeAt writes b at the end of a segment. On error it truncates the partial write, so that a full disk
-// leaves no torn frame.
+// writeAt writes b at the end of a segment. On error it truncates the partial write, so that a full disk leaves
+// no incomplete entry.
 func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	_, err := s.file.WriteAt(b, end)
 	if err == nil {
@@ -62,8 +62,9 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	return err
 }
 
-// writeMark appends a frame that records how far the log is durable, unless the last such frame is up to
-// date. The next Open then need not rewrite the data before that location. The caller holds l.write.
+// writeMark appends a marker that records how far the log is durable, unless the last marker is up to date.
+// This saves work in the next Open, which rewrites all data that is not known to be durable. The caller holds
+// l.write.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -82,8 +83,8 @@ func (l *Log) writeMark() error {
 	return nil
 }
 
-// rotate starts a new segment, and wakes syncLoop to sync the old one and write its footer. The caller
-// holds l.write.
+// rotate starts a new segment, and wakes syncLoop to sync the old segment and append its index (footer). The
+// caller holds l.write.
 func (l *Log) rotate(old *segment) (*segment, error) {
 	l.mu.Lock()
 	roster := l.rosterLocked()
@@ -101,8 +102,8 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	return s, nil
 }
 
-// roster holds the encoded frames that begin a segment: one per database, with the header of its last
-// transaction.
+// roster is the encoded list with which a segment begins. It holds the header of each database's last
+// transaction before that segment.
 type roster struct {
 	count  uint32
 	frames []byte
@@ -162,7 +163,7 @@ func (l *Log) rollback(to format.Location) error {
 			return l.fail(fmt.Errorf("roll back: %w", err))
 		}
 	}
-	// Sync immediately, so that a crash cannot mix the truncated bytes with new ones.
+	// Sync right after truncating, so that a crash cannot mix the removed bytes with later appends.
 	tail := segs[i]
 	if err := errors.Join(tail.file.Truncate(to.Off), tail.file.Sync()); err != nil {
 		return l.fail(fmt.Errorf("roll back: %w", err))

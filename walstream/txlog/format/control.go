@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A control frame stands between records:
+// A control frame holds the log's own metadata and is stored between transaction records. Its layout, with byte
+// offsets, is:
 //
 //	 0        4    5    6      8           12                  16
 //	┌────────┬────┬────┬──────┬───────────┬───────────────────┬──────┐
@@ -20,16 +21,18 @@ const (
 	controlHeader  = 16
 	maxControlBody = 1024
 
-	// KindMark records the location up to which the log is durable. A bad record before that location is
-	// corruption; a bad record after it is an incomplete write left by a crash.
+	// KindMark is a frame that records the location up to which the log is durable. Recovery treats a bad
+	// record before that location as corruption, and a bad record after it as an incomplete write left by a
+	// crash.
 	KindMark = 1
-	// KindVoid discards the records of one database between a given location and the void frame itself.
+	// KindVoid is a frame that discards the records of one database, from a given location up to the frame
+	// itself.
 	KindVoid = 2
 	// KindRoster frames begin a segment. Each holds the header of one database's last transaction before the
 	// segment. The database's position thus stays known after older segments are deleted.
 	KindRoster = 3
 
-	// MarkSize is the length of a frame of KindMark.
+	// MarkSize is the length in bytes of a [KindMark] frame, which records how far the log is durable.
 	MarkSize = controlHeader + 16
 )
 
@@ -43,7 +46,8 @@ func appendControl(b []byte, kind byte, body []byte) []byte {
 	return append(b, body...)
 }
 
-// IsControl reports whether b starts with a control frame rather than a record.
+// IsControl reports whether b starts with a control frame (the log's own metadata) rather than a transaction
+// record.
 func IsControl(b []byte) bool { return len(b) >= 4 && string(b[:4]) == controlMagic }
 
 // ControlSize returns the length of the control frame at the start of b.
@@ -86,7 +90,8 @@ func AppendMark(b []byte, durable Location) []byte {
 	return appendControl(b, KindMark, appendLocation(make([]byte, 0, MarkSize-controlHeader), durable))
 }
 
-// ParseMark parses the body of a mark frame. It returns false if the body is malformed.
+// ParseMark parses the body of a [KindMark] frame and returns the location up to which the log was durable. It
+// returns false if the body is malformed.
 func ParseMark(body []byte) (durable Location, ok bool) {
 	if len(body) != MarkSize-controlHeader {
 		return Location{}, false
@@ -94,8 +99,9 @@ func ParseMark(body []byte) (durable Location, ok bool) {
 	return parseLocation(body), true
 }
 
-// MarkBeyond searches b at every offset for a valid [KindMark] frame. It reports whether one of them
-// records that the log was durable beyond the location at.
+// MarkBeyond reports whether b contains proof that the log was durable past the given location. The proof is a
+// valid durability marker ([KindMark]) that names a later location. MarkBeyond searches at every byte offset,
+// so b may be partly damaged.
 func MarkBeyond(b []byte, at Location) bool {
 	for {
 		i := bytes.Index(b, []byte(controlMagic))
@@ -113,13 +119,15 @@ func MarkBeyond(b []byte, at Location) bool {
 	}
 }
 
-// AppendRoster appends a [KindRoster] frame, which holds the header of a database's last transaction before
-// the segment.
+// AppendRoster appends a [KindRoster] frame, which holds the header of one database's latest transaction. A new
+// segment file starts with these frames, so that each database's position stays known after older files are
+// deleted.
 func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
 
-// ParseRoster parses the body of a roster frame. It returns false if the body is malformed.
+// ParseRoster parses the body of a [KindRoster] frame, which holds the header of a database's last transaction
+// in earlier segment files. It returns false if the body is malformed.
 func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	last, rest, err := parseOptionalHeader(body)
 	return last, err == nil && len(rest) == 0 && last.Kind != 0
@@ -132,12 +140,14 @@ func parseLocation(b []byte) Location {
 // Void is the content of a [KindVoid] frame, which discards the newest transactions of one database.
 type Void struct {
 	Database string
-	From     Location         // location of the first discarded record
-	Last     walstream.Header // Header of the newest transaction that remains. Its Kind is 0 if there is none.
-	Forget   bool             // discard the database's entire log
+	From     Location // location of the first discarded record
+	// Last is the header that ends at the position to which the database is rewound. Its Kind is 0 if there is
+	// no such header.
+	Last   walstream.Header
+	Forget bool // discard the database's entire log
 }
 
-// AppendVoid appends a [KindVoid] frame with the content v to b.
+// AppendVoid appends to b a [KindVoid] frame, which discards the transactions that v describes.
 func AppendVoid(b []byte, v *Void) []byte {
 	flags := byte(0)
 	if v.Forget {
@@ -149,7 +159,7 @@ func AppendVoid(b []byte, v *Void) []byte {
 	return appendControl(b, KindVoid, body)
 }
 
-// ParseVoid parses the body of a [KindVoid] frame.
+// ParseVoid parses the body of a [KindVoid] frame, which discards the newest transactions of one database.
 func ParseVoid(b []byte) (*Void, error) {
 	if len(b) < 18 || len(b) < 18+int(b[17]) || b[16] > 1 {
 		return nil, fmt.Errorf("void frame: %w", walstream.ErrCorrupt)

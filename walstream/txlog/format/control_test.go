@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// FuzzControl checks that parsing a control frame never panics, and that a valid [KindVoid] frame is
-// unchanged after being encoded and parsed again.
+// FuzzControl checks that parsing a control frame (the log's own metadata) never panics. It also checks that a
+// valid [KindVoid] frame, which discards transactions, is unchanged after being encoded and parsed again.
 func FuzzControl(f *testing.F) {
 	last := walstream.Header{
 		Database: "a", Kind: walstream.KindBase, PageSize: 4096, PageCount: 9, Time: time.UnixMilli(5).UTC(),

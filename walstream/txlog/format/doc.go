@@ -1,4 +1,4 @@
-// Package format defines the on-disk encoding of package txlog: segment headers, the control frames between
-// records, and the footers of sealed segments. It only encodes and decodes bytes, and does no I/O. The
-// records themselves are defined by package walstream.
+// Package format defines the on-disk encoding of package txlog. It covers segment file headers, the metadata
+// entries between records (control frames), and the index at the end of a full segment (footer). It only
+// encodes and decodes bytes, and does no I/O. The records themselves are defined by package walstream.
 package format

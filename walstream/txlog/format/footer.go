@@ -7,23 +7,25 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A full segment ends in a footer, an index that saves scanning the segment when the log is opened. The
-// footer is written after the records are durable. It is only an optimization: a torn or missing footer
-// loses no data. Numbers in parentheses are sizes in bytes.
+// A full segment ends in a footer, an index that saves scanning the segment when the log is opened. The footer
+// is written after the records are durable. It is only an optimization: a torn or missing footer loses no data.
+// Numbers in parentheses are sizes in bytes.
 //
 //	body | "LSLGFOOT" | body offset (8) | body size (4) | body CRC (4) | CRC of the preceding 24 bytes (4)
 //
 // The body has one [Entry] for each database whose log changed in the segment, or that has a transaction
-// continuing in the next one. Its fields are stored in this order, and each header is preceded by its
-// length (2):
+// continuing in the next one. The fields of Entry are stored in this order. Each transaction header is preceded
+// by its length (2).
 //
-//	Name: length (1) and bytes
-//	Exists (1)
-//	the headers Base, Last and Span.Straddle
-//	BaseAt (16), End (16)
-//	Open: Start (16), Parts (4)
-//	number of Span.Anchors (4), and for each: Pre (24), At (16)
-//	number of Voids (4), and for each: From (16), To (16), the header Last
+//	database name (Name): length (1) and bytes
+//	whether the log knows the database (Exists): flag (1)
+//	header at the start of the database's log (Base)
+//	header of its newest transaction (Last)
+//	header of a transaction continued from an earlier segment (Span.Straddle)
+//	range of its records: BaseAt (16), End (16)
+//	unfinished transaction (Open): Start (16), Parts (4)
+//	indexed transactions (Span.Anchors): count (4), then for each: Pre (24), At (16)
+//	discarded ranges (Voids): count (4), then for each: From (16), To (16), the header Last
 const (
 	footerMagic = "LSLGFOOT"
 	// FooterTail is the length of the fixed-size trailer after a footer's body.
@@ -35,13 +37,14 @@ const (
 // Interval is a range of the log in which one database's records have been discarded.
 type Interval struct {
 	From, To Location
-	Last     walstream.Header // header of the database's last transaction before the discarded range
+	// Last is the header of the database's last transaction before the records that this Interval discards.
+	Last walstream.Header
 }
 
 // Span indexes the transactions of one database that end in one segment.
 type Span struct {
-	// Anchors give the locations of some of the span's transactions, always including the first. If the first
-	// transaction starts in an earlier segment, Straddle is its header.
+	// Anchors locate a sample of one database's transactions that end in this segment, always including the
+	// first. If that first transaction starts in an earlier segment, the Straddle field holds its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -52,17 +55,20 @@ type Anchor struct {
 	At  Location
 }
 
-// Entry is a footer's description of one database as of the end of the segment.
+// Entry describes one database in a segment's footer (its index), as of the end of that segment.
 type Entry struct {
-	Name   string
-	Exists bool // the database has a log at the end of the segment
+	Name string
+	// Exists is false if the log knows no position for the database, for example while its first transaction is
+	// incomplete.
+	Exists bool
 	// Base.Post is the position before the database's oldest retained transaction. Last is the header of its
 	// newest transaction.
 	Base, Last  walstream.Header
 	BaseAt, End Location // The database's retained records all lie between these two locations.
 	Span        Span
-	Voids       []Interval // Ranges of the database's records that were discarded by a KindVoid frame in this segment.
-	Open        Partial    // transaction that continues in the next segment, or zero
+	// Voids are the ranges of the database's records that were discarded while this segment was being written.
+	Voids []Interval
+	Open  Partial // transaction that continues in the next segment, or zero
 }
 
 // Partial describes a transaction whose last record has not been written.

@@ -27,9 +27,9 @@ func (a Location) Compare(b Location) int {
 // Before reports whether a precedes b in the log.
 func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 
-// A segment file consists of a header, roster frames, records mixed with other control frames and, once
-// sealed, a footer (see [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header
-// is:
+// A segment file consists of a header, roster frames (each database's position at the start of the segment),
+// and records mixed with other metadata frames. A full segment also ends in an index, the footer (see
+// [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header is:
 //
 //	0           8        12       16         24               32        36
 //	┌───────────┬────────┬────────┬──────────┬────────────────┬─────────┐
@@ -37,8 +37,9 @@ func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 //	│           │        │        │          │ of the previous│ 0–31    │
 //	└───────────┴────────┴────────┴──────────┴────────────────┴─────────┘
 //
-// After a crash, the end of the previous segment's records distinguishes a torn footer from a torn record,
-// and the number of roster frames shows whether the segment was created completely.
+// Two header fields serve crash recovery. The offset at which the previous segment's records end classifies
+// damage in that segment: before the offset a record is damaged, and after it only the footer is. The number of
+// roster frames shows whether this segment was created completely.
 const (
 	segmentMagic   = "LSNODLOG"
 	segmentVersion = 1
@@ -53,9 +54,11 @@ var (
 
 // Head is a segment's header.
 type Head struct {
-	No      uint64
-	Rosters uint32 // number of roster frames after the header
-	PrevEnd int64  // offset at which the previous segment's records end
+	No uint64
+	// Rosters is the number of [KindRoster] frames after the header. Each gives one database's position at the
+	// start of the segment.
+	Rosters uint32
+	PrevEnd int64 // offset at which the previous segment's records end
 }
 
 // AppendHead appends a segment's header.

@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Entries returns the footer entries of segment seg, sorted by name. touched is the set of databases whose
-// log was changed by a frame in the segment. open holds the incomplete transactions that continue in the
-// next segment.
+// Entries returns the contents of the footer (the stored index) of segment seg: one entry per database, sorted
+// by name. The touched argument lists the databases that changed in the segment. The open argument holds the
+// incomplete transactions that continue in the next segment.
 func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string]format.Partial) []format.Entry {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(touched)), maps.Keys(open))
 	slices.Sort(names)
@@ -32,8 +32,8 @@ func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string
 	return out
 }
 
-// Load adds an entry from the footer of segment seg while the log is being opened. oldest is the number of
-// the oldest existing segment.
+// Load adds to the index one database's entry from the footer of segment seg. It is called while the log is
+// being opened. The oldest argument is the number of the oldest existing segment.
 func (x *Index) Load(seg, oldest uint64, e *format.Entry) {
 	begin := format.Location{Seg: seg}
 	if !e.Exists {

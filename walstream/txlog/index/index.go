@@ -18,9 +18,10 @@ const anchorEvery = 128 << 10
 // State.recent. That list grows to twice this length before its older half is dropped.
 const recentAnchors = 64
 
-// Index locates the transactions of each database. It lives in memory and is guarded by the log's lock.
-// When the log is opened, the index is rebuilt from the footers of sealed segments and the records of the
-// others. Rebuilding must reproduce the previous state, so it uses the same methods as appending.
+// Index locates the transactions of each database. It lives in memory and is guarded by the log's lock. When
+// the log is opened, the index is rebuilt from the summary (footer) at the end of each full segment. Segments
+// without a footer are scanned. The scan uses the same Index methods as appending does, so that it reproduces
+// the previous state.
 type Index struct {
 	// Moves is incremented whenever the durable position of any database may have changed.
 	Moves uint64
@@ -32,15 +33,18 @@ type Index struct {
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name string
-	// Base.Post is the position before the oldest retained transaction. Base.Kind is 0 if the header of the
-	// record that ends at that position is unknown.
+	// Base marks the start of the database's log: Base.Post is the position before the oldest retained
+	// transaction. Base is normally the header that ends at that position. If that header is unknown, Base.Kind
+	// is 0.
 	Base   walstream.Header
-	BaseAt format.Location   // the database's records before this location are ignored
-	Last   walstream.Header  // header of the last transaction, epoch record or base record; Kind is 0 if there is none
-	End    format.Location   // end of the last frame that changed the database's log
-	Voids  []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
-	// Line is a counter that Index.Void and Index.Rebase increment. A reader compares it with an earlier value
-	// to detect that transactions were discarded meanwhile.
+	BaseAt format.Location // the database's records before this location are ignored
+	// Last is the header of the database's newest entry: a transaction, an epoch change or a restart of its
+	// log. Last.Kind is 0 if there is none.
+	Last  walstream.Header
+	End   format.Location   // end of the last frame that changed the database's log
+	Voids []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
+	// Line is incremented whenever the database's log is rewound or restarted. A reader compares it with an
+	// earlier value to detect that transactions were discarded meanwhile.
 	Line    uint64
 	Durable walstream.Position // the database's log is on disk up to this position
 	pending walstream.Position // becomes Durable when the sync in progress completes
@@ -70,8 +74,8 @@ func (x *Index) Get(name string) *State { return x.dbs[name] }
 // All iterates over all databases in unspecified order.
 func (x *Index) All() iter.Seq[*State] { return maps.Values(x.dbs) }
 
-// Add indexes a complete transaction. The transaction's first record is at the location start. Its final
-// record begins at last and ends at end.
+// Add indexes a complete transaction. The start argument is the location of its first record. The last and end
+// arguments are where its final record begins and ends.
 func (x *Index) Add(h *walstream.Header, start, last, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -113,8 +117,8 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase restarts a database's log at h.Post, and ignores the database's earlier records from then on. The
-// record with the header h is stored between the locations at and end.
+// Rebase discards a database's history from the index and makes h.Post the new starting position of its log.
+// The two locations are the start and end of the record that holds h.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
@@ -128,8 +132,8 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void discards the transactions of v.Database from the location v.From onward, or the database's whole log
-// if v.Forget is set. The frame that holds v is stored between the locations at and end.
+// Void discards the transactions of v.Database that start at or after v.From. If v.Forget is set, it discards
+// the database's whole log. The two locations are the start and end of the log entry that stores v.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -146,7 +150,9 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.dbs[v.Database] = st
 	}
 	x.prune(v.Database, v.From)
-	if v.From.Before(st.BaseAt) { // the discarded range starts in a part of the log that has been trimmed
+	// If the first transaction to discard is in an already deleted part of the log, the database's log now
+	// starts at v.Last.
+	if v.From.Before(st.BaseAt) {
 		st.Base, st.BaseAt = v.Last, at
 		st.Base.Database = v.Database
 	}
@@ -161,7 +167,7 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 	}
 }
 
-// prune removes the index entries of the database's transactions that start at or after the location from.
+// prune removes the index entries of the database's transactions that start at or after the given location.
 func (x *Index) prune(name string, from format.Location) {
 	for _, spans := range x.spans {
 		sp := spans[name]
@@ -199,10 +205,11 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop predicts the effect on one database of deleting the segments before seg. It returns the new
-// value of st.Base: the header of the last transaction that would be wholly or partly lost. It also returns
-// the segment in which the database's remaining log would start. That is seg, unless the lost transaction
-// ends in a later segment. roster is as in [Index.DropBefore].
+// BaseAfterDrop predicts where one database's log would start if the segments before seg were deleted. The
+// roster argument maps each database to the header of its last transaction before seg.
+//
+// The first result is the header of the newest transaction that would be wholly or partly deleted. The second
+// is the segment in which that transaction ends, or seg if that is later.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -210,8 +217,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// roster names the last transaction as of the start of seg, but that transaction may have been discarded
-	// since. In that case, use the last transaction before the discarded range.
+	// The roster map holds the last transaction before seg, but that transaction may have been discarded since.
+	// In that case, use the last transaction before the discarded records.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -238,9 +245,9 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan records a transaction, with header h, whose first records were in a deleted segment. The
-// transaction cannot be read, so the database's log starts after it. end is the location after its final
-// record.
+// Orphan handles a transaction, with header h, whose beginning was in a deleted segment. The transaction cannot
+// be read, so Orphan makes the database's log start after it. The end argument is the location at which the
+// transaction ends.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -250,9 +257,10 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns a location from which to scan the log for the transaction that starts at pos. If strict is
-// set, it is for the transaction that ends at pos instead. Only some transactions are indexed, so the scan
-// may pass others first. Anchor returns false if no indexed transaction is early enough.
+// Anchor returns a location from which to scan the log to find the transaction that starts at pos. If strict is
+// set, the target is instead the transaction that ends at pos. Not every transaction is indexed, so the
+// location may be some distance before the target. Anchor returns false if no indexed transaction is early
+// enough.
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -274,8 +282,9 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore returns the location of the last anchor whose position is before pos if limit is 0, or at or
-// before pos if limit is 1. It returns false if there is none. anchors must be sorted in ascending order.
+// anchorBefore searches a sorted list of indexed transactions and returns the location of the last one that
+// starts before pos. If limit is 1 rather than 0, a transaction that starts exactly at pos also qualifies. It
+// returns false if none qualifies.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
@@ -284,9 +293,9 @@ func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (f
 	return anchors[i-1].At, true
 }
 
-// LastAnchor returns the latest of the database's positions in the per-segment index that satisfies the
-// predicate within, or zero if there is none. Once within is false for a position, it must be false for all
-// later ones.
+// LastAnchor returns the database's latest position that satisfies the given predicate, or zero if there is
+// none. It considers only the sample of positions that is indexed for each segment. Once the predicate is false
+// for a position, it must be false for all later ones.
 func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) walstream.Position {
 	var best walstream.Position
 	for _, spans := range x.spans {
