@@ -16,8 +16,8 @@ dir="$1"
 shift
 [ $# -gt 0 ] || set -- ./cmd/lsnode ./deploy/demo-app
 mkdir -p "$dir"
-# Build lsnode.so, so that "lsnode extension" works without a compiler. Its generator runs on the
-# build machine.
+# Build the SQLite extension lsnode.so for embedding, so that "lsnode extension" works without a
+# compiler. The generator runs here, so it is built for this machine even when cross-compiling.
 arch="$(go env GOARCH)"
 (cd node/extension && CGO_ENABLED=0 GOOS="$(go env GOHOSTOS)" GOARCH="$(go env GOHOSTARCH)" go run ./generate "$arch")
 for package in "$@"; do

@@ -44,10 +44,10 @@ fail() {
 report() { printf '%s: %s\n' "${1#*@}" "$2"; }
 # quote quotes a string as a single shell word.
 quote() { printf "'%s'" "$(printf %s "$1" | sed "s/'/'\\\\''/g")"; }
-# encode converts its input, which may be binary, to a printf format that reproduces it.
+# encode converts its standard input, which may be binary, to a printf format that reproduces it.
 encode() { od -An -vto1 | tr -d ' \n' | sed 's/.../\\&/g'; }
 
-# on HOST SCRIPT runs a shell script as root on a host. SCRIPT must not contain secrets, because
+# "on HOST SCRIPT" runs a shell script as root on a host. SCRIPT must not contain secrets, because
 # sudo logs it.
 on() { $ssh "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote "$2"); $2")"; }
 
@@ -55,7 +55,7 @@ on() { $ssh "$1" "sh -c $(quote "[ \$(id -u) = 0 ] || exec sudo -n sh -c $(quote
 #
 #   host      the SSH destination
 #   address   HOST:PORT for replication
-#   role      primary, follower, or down if the node is not ready
+#   role      "down" if the node is not ready, "primary" if it is the primary, otherwise "follower"
 #   file      the package to install; empty if there is nothing to install
 #   staged    nonempty if the package is in $stage
 store() { eval "host$1=\$host address$1=\$address role$1=\$role file$1=\$file staged$1=\$staged"; }
@@ -107,8 +107,9 @@ done
 [ $count -gt 0 ] || usage "no hosts specified"
 [ $count = 1 ] || [ -z "$per_host" ] || usage "$per_host would be the same on all hosts; to set addresses, use HOST=ADDRESS"
 
-# inspect sets $role and $facts for the current host. fact NAME then prints one fact.
-# shellcheck disable=SC2016 # the host expands it
+# inspect queries $host over SSH. It sets $role, and stores NAME=VALUE lines such as the installed
+# version in $facts. "fact NAME" then prints one value.
+# shellcheck disable=SC2016 # the remote shell expands these variables
 inspect() {
 	facts=$(on "$host" 'data=/var/lib/lsnode config=/etc/lsnode/lsnode.yml
 		[ ! -d /run/systemd/system ] || echo systemd=yes
@@ -134,12 +135,13 @@ inspect() {
 }
 fact() { printf '%s\n' "$facts" | sed -n "s/^$1=//p"; }
 
-# choose_address sets $address for the current host. Without an explicit address, a member keeps
-# the one it has, unless it is down and has lost that IP address.
+# choose_address sets $address, the replication address of $host. If the command line gives none, a
+# cluster member keeps its configured address, unless it is down and no longer has that IP address.
+# The fallback is the name or address that SSH connects to.
 choose_address() {
 	if [ -z "$address" ] && { [ "$role" != down ] || [ -z "$(fact moved)" ]; }; then address=$(fact address); fi
 	if [ -z "$address" ]; then
-		# Only this machine knows the aliases in its SSH configuration.
+		# Resolve an SSH alias to its host name, because the other hosts do not know this machine's aliases.
 		case ${ssh%% *} in ssh | */ssh) address=$($ssh -G "$host" </dev/null 2>/dev/null | sed -n 's/^hostname //p') ;; esac
 		address=${address:-${host#*@}}
 	fi
@@ -152,7 +154,8 @@ choose_address() {
 	esac
 }
 
-# choose_package sets $file to the package for the current host, unless that version is installed.
+# choose_package sets $file to the package to install on $host. $file stays empty if that version is
+# already installed, or if lsnode is installed and no package is found.
 choose_package() {
 	case $(fact platform) in
 	'deb x86_64') name='lsnode_*_amd64.deb' ;;
@@ -182,8 +185,9 @@ choose_package() {
 	[ "$(fact installed)" != "$version" ] || file=''
 }
 
-# upload N copies the package to host N and extracts its binary, so that the new version can check
-# the host before it is installed. It loads host N and sets $lsnode to the binary to run there.
+# upload N copies the package, if there is one, to host N and extracts its binary. The new version can
+# then check the host before it is installed. upload also loads the variables of host N, and sets
+# $lsnode to the binary to run there.
 upload() {
 	load "$1"
 	lsnode=lsnode
@@ -210,7 +214,8 @@ clean_up() {
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
-# install N installs the uploaded package on host N. It retries while the package manager is locked.
+# install N installs the uploaded package, if there is one, on host N. It retries for about five
+# minutes while the package manager is locked.
 install() {
 	load "$1"
 	lsnode=lsnode
@@ -229,8 +234,8 @@ install() {
 	file='' staged='' && store "$1"
 }
 
-# setup [FLAG] runs "lsnode setup" on the current host and stores its output in $output. The script
-# is sent on standard input, which keeps its secrets out of sudo's log.
+# setup [FLAG] runs "lsnode setup" on $host and stores its output in $output. The commands are sent on
+# standard input, which keeps the token and other secrets out of sudo's log.
 setup() {
 	output=$(
 		on "$host" sh 2>&1 <<-END
@@ -255,12 +260,12 @@ The new release is still running on:$deployed. Fix the error and run the same co
 	fail "${host#*@}: ${output#lsnode: }"
 }
 
-# await [FLAG] waits until the current host's configuration is in effect, and sets $output.
+# await [FLAG] waits until the lsnode service on $host is ready, and stores a summary in $output.
 await() {
 	output=$(on "$host" "lsnode setup --await ${1:-} 2>&1" </dev/null) || fail "${host#*@}: ${output#lsnode: }"
 }
 
-# with_role ROLE prints the numbers of the hosts that have a role.
+# with_role ROLE prints the numbers of the hosts whose role is ROLE.
 with_role() { for n in $all; do load "$n" && if [ "$role" = "$1" ]; then echo "$n"; fi; done; }
 
 # Inspect all hosts.
@@ -286,7 +291,8 @@ token=${token:-$cluster_token}
 [ -n "$settings$env$configured$members" ] ||
 	fail "none of these hosts is in a cluster; pass --db to create one, or also list the hosts of the cluster to join"
 
-# Fetch the settings for new hosts. A witness exports none.
+# If any host is new, fetch the settings that it copies from a cluster member. A witness (a voter
+# without databases) exports no settings, so try the members in turn.
 for i in ${joining:+$members}; do
 	upload "$i"
 	inherited=$(on "$host" "$lsnode setup --export" </dev/null) || fail "${host#*@}: cannot read the settings to copy to new hosts"
@@ -298,8 +304,9 @@ for i in $all; do
 	setup --check
 done
 
-# Start the hosts that are down without waiting between them, because they may need each other
-# for a quorum. Their applications may in turn be waiting for a migration on the primary.
+# Start all hosts that are down before waiting for any, because they may need each other for a quorum.
+# During a deploy, wait for the nodes but not for their applications. An application may need a schema
+# migration that the primary has not run yet.
 down=$(with_role down) running="$(with_role follower) $(with_role primary)"
 for i in $down; do
 	install "$i"
@@ -321,7 +328,8 @@ for i in $running; do
 	await
 done
 
-# Restart the applications. The primary's is first, because migrations run there.
+# Deploy the new release by restarting the applications. Start with the primary, because schema
+# migrations run there.
 if [ -n "$deploying" ]; then
 	for i in $running; do load "$i" && inspect && store "$i"; done
 	order=$(with_role primary)
@@ -334,7 +342,7 @@ if [ -n "$deploying" ]; then
 	done
 fi
 
-for i in $all; do # check all again, because only the current primary knows the archive's state
+for i in $all; do # check every host again: only the primary checks the archive, and the primary may have changed
 	load "$i"
 	await
 	report "$host" "$output"

@@ -6,15 +6,16 @@ if ! getent passwd lsnode >/dev/null; then
 	getent group lsnode >/dev/null || groupadd --system lsnode
 	useradd --system --gid lsnode --home-dir /var/lib/lsnode --no-create-home --shell /usr/sbin/nologin lsnode
 fi
-# Unlike dpkg, rpm renames the configuration on removal. Restore it if the node is still a cluster
-# member.
+# When the package is removed, rpm renames an edited lsnode.yml to lsnode.yml.rpmsave. On
+# reinstallation, restore that file if the node still has its identity in the data directory.
 if [ "$1" = 1 ] && [ -e /var/lib/lsnode/identity.json ] && [ -e /etc/lsnode/lsnode.yml.rpmsave ]; then
 	mv /etc/lsnode/lsnode.yml.rpmsave /etc/lsnode/lsnode.yml
 fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 case "$1:$2" in
-# A primary hands over before it stops, so writers wait only milliseconds.
+# After an upgrade, restart the service if it is running. A primary first hands its role to another
+# node if it can, which keeps the pause in writes short.
 configure:?* | 2:*) systemctl try-restart lsnode.service ;;
 *) echo "To start lsnode, run \"lsnode setup --db PATH --user USER\", or edit /etc/lsnode/lsnode.yml and run \"systemctl enable --now lsnode\"." ;;
 esac

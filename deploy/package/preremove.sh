@@ -1,5 +1,6 @@
 #!/bin/sh
-# Acts only on removal, not on upgrade: dpkg passes "remove", and rpm passes 0 remaining versions.
+# Stops and disables the service before the package is removed, but not before an upgrade. On removal,
+# dpkg passes "remove", and rpm passes 0, the number of remaining versions.
 set -e
 case "$1" in
 remove | 0) ;;

@@ -1,4 +1,7 @@
-# Runs the query and prints one line for each input line. The line "open" reopens the connection instead.
+# Usage: reader.py DATABASE TIMEOUT QUERY
+#
+# For each line on stdin, runs QUERY and prints the first value of its result. The line "open" reopens the
+# connection instead, and prints nothing.
 import sqlite3, sys, signal
 
 signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the parent stops this process by closing stdin

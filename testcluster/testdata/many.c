@@ -38,7 +38,8 @@ static sqlite3 *connect(void) {
 	return db;
 }
 
-/* commits writes on the shared connection, or on a new one if shared is NULL. */
+/* commits is the body of a thread that inserts rows. It uses the connection in its argument, or opens
+** its own if the argument is NULL. */
 static void *commits(void *shared) {
 	sqlite3 *db = shared ? shared : connect();
 	for (int i = 0; i < COMMITS; i++) {
@@ -55,8 +56,8 @@ static void in_threads(sqlite3 *db) {
 	for (int i = 0; i < THREADS; i++) pthread_join(threads[i], NULL);
 }
 
-/* unfinished finalizes an INSERT … RETURNING before reading all its rows. The insert commits, and
-** the next statement waits for the confirmation and reports its failure. */
+/* unfinished finalizes an INSERT … RETURNING before reading all its rows. The insert commits without
+** waiting. The next statement must wait for the node instead, and report that the commit is unconfirmed. */
 static void unfinished(sqlite3 *db) {
 	sqlite3_stmt *s;
 	sqlite3_prepare_v2(db, "INSERT INTO item(n) VALUES(6), (6) RETURNING n", -1, &s, NULL);

@@ -33,8 +33,9 @@ static int no_pragmas(void *arg, int action, const char *a, const char *b, const
 	return action == SQLITE_PRAGMA ? SQLITE_DENY : SQLITE_OK;
 }
 
-/* make creates a database, which the extension switches to WAL mode. lsnode does not manage it,
-** so its first commit must be reported as unconfirmed. */
+/* make checks that the extension covers the first commit to a new database, by switching it to WAL
+** mode. The commit is told to wait for a majority, but lsnode does not replicate this database. The
+** commit must therefore be reported as unconfirmed. */
 static void make(const char *beside, const char *extension) {
 	sqlite3 *db;
 	char *path = sqlite3_mprintf("%s-made-%d", beside, (int)getpid());
@@ -50,7 +51,7 @@ static void make(const char *beside, const char *extension) {
 
 int main(int count, char **args) {
 	sqlite3 *db[CONNECTIONS];
-	sqlite3_stmt *kept[CONNECTIONS]; /* prepared, and refused, before the node is primary */
+	sqlite3_stmt *kept[CONNECTIONS]; /* INSERT statements that fail on the replica and are run again on the primary */
 	char line[16];
 	if (count != 3) return 2;
 	for (int i = 0; i < CONNECTIONS; i++) {

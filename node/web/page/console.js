@@ -21,7 +21,7 @@ function valueText(v) {
   return v.type === "blob" ? `blob, ${plural(Math.floor(v.base64.length * 3 / 4), "byte")}` : String(v.value);
 }
 
-// showRows runs a query, or lists the tables if there is none.
+// showRows runs a query and shows its first rows. If sql is empty, it lists the database's tables and views.
 async function showRows(sql) {
   set($("rows-outcome"), "Reading …", "wait");
   try {

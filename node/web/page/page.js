@@ -17,8 +17,8 @@ function make(tag, content, attributes) {
 // cell creates a table cell with a label, which is shown if the screen is too narrow for column headers.
 const cell = (label, content, attributes) => make("td", content, { "data-label": label, ...attributes });
 
-// set updates an element's text only if it differs, so that screen readers do not announce it twice. If mark is
-// given, it becomes the element's data-state attribute.
+// set updates an element's text only if it differs, so that screen readers do not announce it twice. The optional
+// mark argument becomes the element's data-state attribute.
 function set(e, text, mark) {
   if (e.textContent !== text) e.textContent = text;
   if (mark !== undefined) e.dataset.state = mark;
@@ -108,7 +108,8 @@ function summarise() {
 // fullBelow is the free space below which a disk counts as full, as in "lsnode status".
 const fullBelow = 1 << 20;
 
-// concerns returns further warnings for the health summary: anything that is failing or not known to be healthy.
+// concerns returns warnings for the health summary about the archive, full disks, paused failover, clocks, the token,
+// change data capture, and live nodes that do not serve their databases.
 function concerns(o) {
   const st = o.status, all = [];
   if (st.archive.state === "unknown") all.push("the state of the archive is unknown");
@@ -168,14 +169,15 @@ function showNodes(st) {
   set($("timing"), timingText(st.timing));
 }
 
-// timingText describes the timing level and the reason for it.
+// timingText describes the cluster's timing level (a preset of failover timeouts) and why it is in effect.
 function timingText(t) {
   if (!t) return "";
   const level = `Timing ${t.level} (${t.fixed ? "fixed" : "auto"}), lease ${duration(t.lease_ms)}`;
   return level + (t.since ? `, since ${stamp(t.since)}` : "") + (t.reason ? `: ${t.reason}` : "") + ".";
 }
 
-// votes maps each state of the archive as a third voter to the text that the page shows for it.
+// votes holds the page's text for each state of the archive's vote. In a cluster of two hosts, the archive can act as
+// the third voter.
 const votes = {
   possible: "could be the third voter, so that one of the two hosts may fail: start a node with --archive-votes",
   waiting: "is not yet the third voter",
@@ -262,7 +264,8 @@ function showDatabases(st) {
   set($("archive"), st.archive.state === "off" ? "No archive is configured on this node." : places.map((p) => `Archive ${p.url}: ${p.state}${p.reason ? ` (${p.reason})` : ""}.`).join(" "));
 }
 
-// progress renders the progress of a seed or repair, in pages compared and received or in bytes read.
+// progress describes how much of a replica has been copied or repaired. It counts pages if the source is another
+// node, and bytes if the source is the archive.
 function progress(p) {
   const percent = Math.floor(100 * Math.min(Math.max(p.done, 0), p.total) / p.total);
   const of = p.unit === "bytes" ? `${size(p.done)} of ${size(p.total)} from the archive` : `${p.done.toLocaleString()} of ${plural(p.total, "page")}`;
@@ -282,7 +285,8 @@ function restorable(archive, r) {
   return r.error || (r.from ? `${stamp(r.from)} to ${stamp(r.to)}` : "nothing yet");
 }
 
-// proofs shows when the archive was last checked for completeness, and when the last test restore ran.
+// proofs returns notes that show when a database's archive was last checked for completeness, and when it was last
+// restored as a test.
 function proofs(a) {
   const of = (what, txid, at) => at ? [make("span", `${what} ${stamp(at)}, up to ${number(txid)}`, { class: "note" })] : [];
   return a ? [...of("checked", a.proven_txid, a.proven_at), ...of("test restore", a.tested_txid, a.tested_at)] : [];
@@ -414,7 +418,7 @@ $("signin").addEventListener("submit", (e) => {
   $("signin-card").hidden = true;
   set($("signin-outcome"), "");
   $("token").required = false;
-  $("links").hidden = true; // plain links cannot send the token
+  $("links").hidden = true; // hide the links, because the browser would follow them without the token
   access.wanted = null;
   access.change();
   refresh();

@@ -4,7 +4,7 @@
 
 const SVG = "http://www.w3.org/2000/svg";
 
-// draw creates an SVG element with the given attributes and optional text.
+// draw appends an SVG element with the given attributes and optional text to parent, and returns the element.
 function draw(parent, tag, attributes, text) {
   const e = document.createElementNS(SVG, tag);
   for (const [name, value] of Object.entries(attributes)) e.setAttribute(name, value);
@@ -29,8 +29,8 @@ function duration(ms) {
   return Math.floor(ms / 86400000) + " d " + Math.round(ms % 86400000 / 3600000) + " h";
 }
 
-// drawNodes draws the primary at the top, the other nodes below it, and a line to each follower. Each element of
-// nodes is {name, role, alive, voter, note, state}.
+// drawNodes draws the primary at the top, the other nodes below it, and a line to each live follower. Each element
+// of nodes is {name, role, alive, voter, note, state}.
 function drawNodes(svg, nodes, primary) {
   svg.replaceChildren();
   const width = Math.max(280, svg.clientWidth || 480);
@@ -85,8 +85,9 @@ function nice(n) {
   return 10 * power;
 }
 
-// drawLag plots one line per follower. Each element of series is {name, color, step, values}; the newest value is
-// last, and a negative value means no sample. marks lists how many seconds ago each change of primary happened.
+// drawLag plots the last five minutes of replication lag, with one line per element of series. Each element is {name,
+// color, step, values}, where step is the milliseconds between values. The newest value is last, and a negative value
+// means no sample. The marks argument lists how many seconds ago each change of primary happened.
 function drawLag(svg, series, marks) {
   svg.replaceChildren();
   const width = Math.max(280, svg.clientWidth || 480), height = 250;

@@ -2,7 +2,7 @@ const lines = require('readline').createInterface({ input: process.stdin })
 // SNIPPET applications.md js 0
 // EXAMPLE express_sessions.js
 let session = { Store: require('events') }
-try { session = require('express-session') } catch (e) {} // optional: the stub above is enough for the store
+try { session = require('express-session') } catch (e) {} // if express-session is not installed, the session store works with the stub above
 const store = new (lsnodeStore(session))(db)
 const call = (name, ...args) => new Promise((resolve, reject) => store[name](...args, (err, got) => err ? reject(err) : resolve(got)))
 

@@ -24,7 +24,7 @@ for line in sys.stdin:
         answer = cache.get(key)
     elif word == "drop":
         answer = "ok" if cache.delete(key) and cache.get(key) is None else "still there"
-    else:  # a session
+    else:  # any other word saves a Django session and reads it back
         session = SessionStore()
         session["user"] = key
         session.save()

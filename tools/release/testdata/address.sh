@@ -1,5 +1,6 @@
-# Measures, for each kind of address, the outage that a browser user sees when their host restarts
-# or vanishes silently. That host is also the primary, and is down for 30 s.
+# Measures the outage that a browser user sees with each way of addressing the cluster in
+# docs/address.md. The host that serves the user is made primary. It then restarts or silently drops
+# off the network, and is down for 30 s.
 page=$(cat /new/address.md)
 # snippet prints the first code block in a given language from docs/address.md, with this network's
 # addresses.
@@ -18,7 +19,7 @@ printf '%s site.test\n' $HOST1 $HOST2 $HOST3 >/root/names
 dnsmasq --no-resolv --no-hosts --addn-hosts=/root/names --listen-address=127.0.0.1 --bind-interfaces --user=root
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 
-# used prints the host that the browser is connected to.
+# used prints the host to which the browser has the most connections.
 used() { ss -tnpH state established | grep chromium | awk '{print $4}' | cut -d: -f1 | grep -E "^($HOST1|$HOST2|$HOST3)\$" | sort | uniq -c | sort -rn | awk 'NR==1 {print $2}' | grep .; }
 # holder prints the host that holds the floating IP address.
 holder() { for host in $HOST1 $HOST2 $HOST3; do ! ssh root@$host ip -4 addr | grep -q "inet $MOVES/" || echo $host; done; }
@@ -28,8 +29,9 @@ with_primary() { one_holder && [ "$(holder)" = "$(primary)" ]; }
 lead() { [ "$(primary)" = "$1" ] || ssh root@"$1" 'lsnode switchover --data-dir /var/lib/lsnode --to $(hostname)'; }
 wrong=''
 
-# measure NAME URL VICTIM LEAST MOST: the command VICTIM prints the host to take down. When that
-# host restarts, the user's longest wait must be between LEAST and MOST seconds.
+# measure NAME URL VICTIM LEAST MOST takes down the host that the command VICTIM prints, while a browser
+# visits URL. It does so twice: by a reboot and by cutting the network. The user's longest wait must be
+# at least LEAST seconds in both cases, and less than MOST seconds for the reboot.
 measure() {
 	for how in restarts vanishes; do
 		: >/root/seen

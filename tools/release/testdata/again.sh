@@ -51,7 +51,7 @@ for host in $HOST1 $HOST2 $HOST3; do app http://$host:8080/ >/dev/null; done
 status "$(primary)" | tr -d ' \n' | grep -q '"archive":{"url":"file:///backup/lsnode","state":"ok"' || fail "there is no archive: $(status "$(primary)")"
 refused "does not move databases" sh /old/hosts.sh --db more=/srv/app/other.db $hosts
 refused "is owned by root" sh /old/hosts.sh --db etc=/etc/etc.db $hosts
-python3 -m http.server 7070 >/dev/null 2>&1 & # not an S3 server
+python3 -m http.server 7070 >/dev/null 2>&1 & # a plain HTTP server, which hosts.sh must reject as an S3 endpoint
 printf 'AWS_ACCESS_KEY_ID=x\nAWS_SECRET_ACCESS_KEY=y\nAWS_EC2_METADATA_DISABLED=true\n' >env
 refused "s3://none/x" sh /old/hosts.sh --archive 's3://none/x?endpoint=http://own:7070&region=x&path-style=true' --env env $hosts
 sh /old/hosts.sh --archive file:///backup/lsnode $hosts
@@ -68,7 +68,7 @@ each 'grep -q /data/more/more.db /etc/lsnode/lsnode.yml && grep -q file:///backu
 
 echo "== uninstalled as in docs/deploy.md, and set up again"
 [ "$(primary)" = $HOST3 ] || until_true ssh root@$HOST3 lsnode switchover --data-dir /var/lib/lsnode --to host3
-each 'systemctl --quiet disable --now lsnode' # the primary last
+each 'systemctl --quiet disable --now lsnode' # stops host 3, the primary, last
 ssh root@$HOST3 "lsnode release $db /data/more/more.db && rm -r /var/lib/lsnode && rpm -e lsnode"
 for host in $HOST1 $HOST2; do ssh root@$host "dpkg --purge lsnode && rm -rf /var/lib/lsnode $db* /data/more" >/dev/null; done
 each '! ls -d /etc/lsnode /etc/systemd/system/lsnode* 2>/dev/null | grep .'

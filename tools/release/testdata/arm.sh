@@ -17,7 +17,7 @@ within() {
 	echo "FAILED: $*" && tail -n 20 ./*.log && exit 1
 }
 sqlite3 app.db "PRAGMA journal_mode=wal; CREATE TABLE t(i)"
-# A single voter wins its election no matter how slow it is.
+# Make n1 the only voter, so that it wins its election however slow the emulation is.
 "$lsnode" run --name n1 --data-dir n1 --db app.db --timing wan --archive "file://$dir/archive" --listen 127.0.0.1:7401 --http 127.0.0.1:7481 >n1.log 2>&1 &
 nodes=$!
 within "$lsnode" health --data-dir n1
@@ -32,8 +32,9 @@ within copied
 "$lsnode" restore "file://$dir/archive/app" -o restored.db
 [ "$(sqlite3 restored.db "PRAGMA integrity_check; SELECT count(*), sum(i) FROM t" | tr '\n' ' ')" = "ok 200|20100 " ]
 
-# shellcheck disable=SC2086 # two processes
+# shellcheck disable=SC2086 # $nodes holds two process IDs
 kill $nodes
 wait
-# Three nodes fail over and recover. Emulated nodes need more time to renew their leases.
+# The demo runs three nodes through a failover. Use the wan timing level, because emulated nodes need
+# more time to renew their leases.
 LSNODE_TIMING=wan "$lsnode" demo

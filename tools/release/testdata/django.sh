@@ -1,5 +1,5 @@
-# Runs the shell blocks of docs/deploy.md: adopts a Django application whose database exists on
-# one host, and deploys a release with a migration under load.
+# Runs the first two shell blocks of docs/deploy.md. The first sets up lsnode for a Django application
+# whose database exists on one host. The second deploys a release with a migration, here under load.
 block() { awk -v n="$1" '/^```/ { inside = $0 == "```shell" && ++seen == n; next } inside' /new/deploy.md; }
 cp /old/hosts.sh /old/*.deb .
 i=0

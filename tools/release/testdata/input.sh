@@ -1,5 +1,6 @@
-# Sets up hosts from input as people write it, makes typical mistakes, reinstalls a host, and
-# uninstalls lsnode. The hosts are reached by SSH aliases, as a user with sudo.
+# Checks that hosts.sh accepts realistic input, such as a .env file from Windows, and rejects typical
+# mistakes. It then reinstalls a host and uninstalls lsnode. hosts.sh reaches the hosts by SSH aliases,
+# as a user with sudo.
 each 'useradd --system app; install -d -o app /srv/app
 	useradd -m -p "*" admin; cp -r /root/.ssh /home/admin/; chown -R admin /home/admin
 	echo "admin ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/admin'
@@ -24,7 +25,8 @@ greets() { until_true ssh root@$1 test -s /var/log/app/greeting && [ "$(ssh root
 leftovers() { each '! ls -d /etc/lsnode /etc/systemd/system/lsnode* /etc/systemd/system/*/lsnode* /var/cache/lsnode* /usr/bin/lsnode 2>/dev/null | grep .'; }
 
 echo "== mistakes change no host"
-# mistake MESSAGE COMMAND... is like refused, and also prints the error and how long it took.
+# mistake MESSAGE COMMAND... runs a command that must fail with the message. It prints the command's
+# output and how long it took.
 mistake() { SECONDS=0 && refused "$@" && echo "after $SECONDS s: $output" | tee -a outputs; }
 mistake "rejected the credentials" set_up wrong.env
 mistake "cannot reach peer" set_up good.env web3=${HOST3%.*}.250

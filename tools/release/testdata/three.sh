@@ -24,13 +24,13 @@ trap 'exit 1' TERM INT
 tar -C "$debian" -c . | docker import - $name >/dev/null
 docker network create --internal $name >/dev/null
 ssh-keygen -q -t ed25519 -N '' -f "$dir/key"
-# shellcheck disable=SC2016 # the hosts expand it
+# shellcheck disable=SC2016 # the shell in each container expands this command
 # If /boot-takes exists, the host stays off the network for that many seconds at boot.
 away='[ ! -s /boot-takes ] || { ip link set eth0 down; sleep $(cat /boot-takes); ip link set eth0 up; rm /boot-takes; }'
-# Current systemd requires its own cgroup v2 hierarchy, whichever version this machine uses.
+# Give each container its own cgroup v2 hierarchy. systemd requires one, even if this machine uses cgroup v1.
 cgroups='umount -R /sys/fs/cgroup; mount -t cgroup2 cgroup2 /sys/fs/cgroup'
 # shellcheck disable=SC2016
-# Extra services installed for a script are started by that script, not at boot.
+# On the first boot, mask the proxies and load balancers. A test script that needs one starts it itself.
 first='[ -e /booted ] || { touch /booted; mkdir -p /var/log/journal; for one in caddy haproxy keepalived nginx; do ln -sf /dev/null /etc/systemd/system/$one.service; done; }'
 boot="$first; $away; $cgroups; mkdir -p /sys/fs/cgroup/$name-\$HOSTNAME && echo 1 >/sys/fs/cgroup/$name-\$HOSTNAME/cgroup.procs && exec unshare --cgroup sh -c '$cgroups && exec /sbin/init'"
 hosts=''
@@ -57,7 +57,7 @@ docker exec -i $name-own sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/id
 			exit 1
 		}
 		each() { for host in $HOST1 $HOST2 $HOST3; do ssh root@$host "$1" || fail "$host: $1"; done; }
-		# until_true waits until a command succeeds.
+		# until_true retries a command every half second until it succeeds, and fails the test after 240 attempts.
 		until_true() { for _ in $(seq 240); do ! "$@" >/dev/null 2>&1 || return 0; sleep 0.5; done; fail "it never succeeds: $*"; }
 		status() { ssh root@$1 lsnode status --data-dir /var/lib/lsnode --json; }
 		primary() { for host in $HOST1 $HOST2 $HOST3; do ! status $host | grep -m 1 '"role":' | grep -q primary || echo $host; done; }
@@ -68,7 +68,7 @@ docker exec -i $name-own sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/id
 			until_true curl -s http://own:7070/
 		}
 		epoch() { status $HOST1 | grep -m 1 '"epoch":'; }
-		# start_load starts a reader and a writer for each host.
+		# start_load starts two background loops for each host: one sends HTTP reads, and one sends HTTP writes.
 		start_load() {
 			rm -f /root/stop /root/load.*
 			loaders='' load_epoch=$(epoch) load_id=load$RANDOM
@@ -83,7 +83,8 @@ docker exec -i $name-own sh -c 'mkdir -p -m 700 /root/.ssh && cat >/root/.ssh/id
 				done
 			done
 		}
-		# stop_load TABLE fails unless all requests succeeded, each write is in TABLE once, and there was no failover.
+		# stop_load TABLE stops the HTTP load. It fails unless all requests succeeded, TABLE has as many new rows as
+		# there were writes, and there was no failover.
 		stop_load() {
 			touch /root/stop
 			wait $loaders

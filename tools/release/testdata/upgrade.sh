@@ -1,4 +1,4 @@
-# Sets up three hosts, upgrades them under write load, and removes the package.
+# Sets up three hosts, upgrades them under write load, and removes the package from one host.
 each 'useradd --system app'
 sh /old/hosts.sh --db app=$db --user app $hosts
 [ "$(status $HOST1 | grep -c '"voter": true')" = 3 ] || fail "there are not three voters"

@@ -1,7 +1,7 @@
 /*
 ** lsnode_exec sends a statement and its arguments to the node, each encoded as a type letter, a length, a
-** colon and the bytes. The node runs the statement on the primary and, once the effects are visible
-** locally, responds with a value in the same encoding.
+** colon and the bytes. The node runs the statement on the primary and waits, up to the timeout, until the
+** effects are visible locally. It then responds with a value in the same encoding.
 **
 ** The statement runs with the calling connection's settings, such as foreign_keys. They travel in an SQL
 ** comment before the statement, which a node of an earlier version ignores.
@@ -19,15 +19,16 @@ enum { HEAD = 24 }; /* maximum size of a value's prefix: type letter, length and
 enum { SETTINGS = 256 }; /* maximum size of the settings as text */
 
 /* Settings that change the effect of a statement and are off by default, each with a query that returns 1 if
-** it is on. The node has the same list, in settings.go. */
+** it is on. The node accepts these and foreign_keys: see knownSettings in settings.go. */
 static const struct { const char *name, *query; } optional[] = {
 	{"recursive_triggers", "PRAGMA recursive_triggers"},
 	{"ignore_check_constraints", "PRAGMA ignore_check_constraints"},
 	{"legacy_alter_table", "PRAGMA legacy_alter_table"},
-	{"case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"}, /* this pragma cannot be read */
+	{"case_sensitive_like", "SELECT 'a' NOT LIKE 'A'"}, /* this pragma cannot be read, so test its effect */
 };
 
-/* is_on runs a query from optional. If the application's authorizer denies it, the setting counts as off. */
+/* is_on runs a query that tests a setting, and reports whether the setting is on. If the query fails, as when
+** the application's authorizer denies it, the setting counts as off. */
 static int is_on(sqlite3 *db, const char *query) {
 	sqlite3_stmt *s = NULL;
 	int on = sqlite3_prepare_v2(db, query, -1, &s, NULL) == SQLITE_OK && s && sqlite3_step(s) == SQLITE_ROW &&
@@ -36,8 +37,8 @@ static int is_on(sqlite3 *db, const char *query) {
 	return on;
 }
 
-/* read_settings writes the PRAGMA statements that reproduce db's settings to pragmas, which holds SETTINGS
-** bytes. */
+/* read_settings builds the PRAGMA statements that reproduce db's settings. It writes them to the pragmas
+** buffer, which must hold SETTINGS bytes. */
 static void read_settings(sqlite3 *db, char *pragmas) {
 	int keys = 0;
 	sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &keys);
@@ -53,7 +54,7 @@ static void put(char **at, char type, const void *bytes, int length) {
 	*at += length;
 }
 
-/* put_statement encodes the statement as a text value that starts with the settings comment. */
+/* put_statement encodes the statement as a text value, preceded by an SQL comment that holds the pragmas. */
 static void put_statement(char **at, const char *pragmas, sqlite3_value *statement) {
 	char comment[SETTINGS + HEAD];
 	int prefix = snprintf(comment, sizeof comment, "/*lsnode:%s*/", pragmas);
@@ -64,7 +65,8 @@ static void put_statement(char **at, const char *pragmas, sqlite3_value *stateme
 	*at += length;
 }
 
-/* encode returns the request payload, which the caller must free, or NULL if allocation fails. */
+/* encode returns the statement and its arguments as a request payload, which the caller frees with
+** sqlite3_free. It returns NULL if the payload cannot be allocated. */
 static char *encode(const char *pragmas, int count, sqlite3_value **args, size_t *length) {
 	long long room = SETTINGS + HEAD;
 	for (int i = 0; i < count; i++) room += 2 * HEAD + sqlite3_value_bytes(args[i]);
@@ -203,7 +205,7 @@ void exec(sqlite3_context *ctx, sqlite3 *db, struct node *n, int timeout, int co
 		sqlite3_result_error(ctx, reply, -1);
 		sqlite3_result_error_code(ctx, SQLITE_WARNING);
 		break;
-	case ANSWER_NO: /* an SQLite error message is prefixed with its result code */
+	case ANSWER_NO: /* if the error comes from SQLite, the message starts with the numeric result code */
 		sqlite3_result_error(ctx, reply + strspn(reply, "0123456789 "), -1);
 		if (node_number(reply) > 0) sqlite3_result_error_code(ctx, (int)node_number(reply));
 	}

@@ -1,7 +1,8 @@
 /*
-** lsnode.so is an SQLite extension for an application's connections. With it, COMMIT returns only once the
-** transaction is durable on a quorum, and a connection can write again after a failover. See
-** docs/applications.md for usage.
+** lsnode.so is an SQLite extension for an application's connections. By default it makes COMMIT wait until
+** the transaction is durable on a quorum, and report an error if the node does not confirm that. It also
+** lets a connection that has read a replica write once its node is primary. See docs/applications.md for
+** usage.
 **
 **   statement starts ─▶ begins()    ─▶ switch a new database to WAL mode: mode.c
 **                                   ─▶ clear a stale read-only state: reopen.c
@@ -32,8 +33,8 @@ static const char *const waits_names[] = {"", "no", "majority", "archive"};
 enum {
 	DEFAULT_TIMEOUT = 5000, /* milliseconds */
 	MAX_SECONDS = 3600,
-	ROLE_TIMEOUT = 500,     /* milliseconds to wait for the node's role before a database is created */
-	REOPEN_PAUSE = 100000000, /* minimum nanoseconds between calls of reopen for read-only statements */
+	ROLE_TIMEOUT = 500,     /* milliseconds to wait for the node's role before switching a database to WAL mode */
+	REOPEN_PAUSE = 100000000, /* minimum nanoseconds between attempts by read statements to make the connection writable */
 };
 
 struct connection {
@@ -43,20 +44,20 @@ struct connection {
 	enum waits transaction;  /* durability level for the open transaction only, or UNSET */
 	int timeout;             /* how long to wait for the node, in milliseconds */
 	int checkpoint;          /* WAL size in frames at which a commit checkpoints; 0 disables this */
-	int busy;                /* the extension is running its own statements */
+	int busy;                /* set while the extension runs its own statements, which the trace callback ignores */
 	int inside;              /* the last statement started inside an explicit transaction */
-	long long begun;         /* start time of the last statement; 0 if unknown or already used for a commit */
+	long long begun;         /* earliest time at which the pending commit can have started; 0 if unknown or already used */
 	long long ended;         /* time at which the last statement finished or was reset */
-	long long left;          /* time at which an unfinished write statement was reset, or 0 */
+	long long left;          /* when resetting an unfinished write committed it; 0 once the WAL hook has run */
 	long long moment;        /* start time of the last commit, shared by all its databases */
-	int hopeless;            /* lsnode_sync has reported that a commit can never be confirmed */
+	int hopeless;            /* lsnode_sync has reported, since the last commit, that a commit can never be confirmed */
 	int place;               /* index of the database in the last WAL hook call */
 	long long reopened;      /* when a read-only statement last tried to make the connection writable */
 	char error[LINE_MAX_BYTES * 2]; /* why the last commit is unconfirmed; cleared by the next write or transaction */
 };
 
-/* node_of returns the struct node for one of the connection's databases, creating it if necessary. It
-** returns NULL if the database has no file. If allocation fails, it also sets *rc to SQLITE_NOMEM. */
+/* node_of returns the extension's state for one of the connection's databases, creating it if necessary. It
+** returns NULL if the database has no file. If allocation fails, it returns NULL and sets *rc to SQLITE_NOMEM. */
 static struct node *node_of(struct connection *c, const char *schema, int *rc) {
 	static const char suffix[] = "-lsnode";
 	const char *path = sqlite3_db_filename(c->db, schema);
@@ -87,10 +88,11 @@ static long long now(void) {
 	return t.tv_sec * 1000000000LL + t.tv_nsec;
 }
 
-/* another reports whether this WAL hook call belongs to a new commit. It is needed when the application has
-** replaced the trace callback. SQLite calls the hook for a commit's databases in index order, so an index
-** that does not increase means a new commit. A commit to only a later database is mistaken for part of the
-** previous one, which is harmless. */
+/* another guesses whether this WAL hook call belongs to a new commit. The guess is needed if the application
+** has replaced the trace callback, which normally reveals each new statement. SQLite calls the hook for a
+** commit's databases in index order, so an index that does not increase means a new commit. A commit that
+** touches only databases with higher indexes is mistaken for part of the previous commit. It then gets a
+** start time that is too early, which only makes the node more cautious about confirming it. */
 static int another(struct connection *c, const char *schema) {
 	const char *name;
 	int place = 0, last = c->place;
@@ -99,15 +101,16 @@ static int another(struct connection *c, const char *schema) {
 	return !c->moment || (name && place <= last);
 }
 
-/* moment_of returns the start time of the statement that committed to a database. SQLite calls the WAL hook
-** once per database, and each call waits. All calls must use the same time: otherwise the node could lose
-** and regain the primary role during the first wait, and the loss of the second database's commit would go
+/* moment_of returns the start time of the commit that the WAL hook is reporting. The node uses that time to
+** detect a failover since the commit. If a commit spans several databases, SQLite calls the hook for each,
+** and each call waits for the node. All these calls must use the same time. Otherwise the node could lose and
+** regain the primary role during the first wait, and the loss of the second database's commit would go
 ** unnoticed. */
 static long long moment_of(struct connection *c, struct node *n, const char *schema) {
 	int new = another(c, schema);
 	if (c->begun || new) {
 		c->moment = c->begun ? c->begun : now();
-		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* lsnode_sync has already reported these commits */
+		for (struct node *other = c->hopeless ? c->nodes : NULL; other; other = other->next) other->doubted = 0; /* forget the unconfirmed commits: lsnode_sync has reported that one can never be confirmed */
 		c->hopeless = 0;
 	}
 	c->begun = c->left = 0;
@@ -115,7 +118,8 @@ static long long moment_of(struct connection *c, struct node *n, const char *sch
 	return c->moment;
 }
 
-/* doubt records, for lsnode_sync, the start time of the database's earliest unconfirmed commit. */
+/* doubt records the start time of an unconfirmed commit, unless an earlier one is already recorded for the
+** database. The SQL function lsnode_sync later asks the node about all commits since that time. */
 static void doubt(struct node *n, long long begun) {
 	if (!n->doubted) n->doubted = begun;
 }
@@ -154,18 +158,18 @@ static int confirm(struct connection *c, const char *schema) {
 	return SQLITE_WARNING;
 }
 
-/* explain makes c->error the connection's error message. When the WAL hook fails, sqlite3_step returns
-** SQLITE_ERROR, and the hook's own code appears only after the statement is reset. A caller that checks
-** earlier has only this message. */
+/* explain makes c->error the message that sqlite3_errmsg returns. When the WAL hook fails, sqlite3_step
+** returns the generic SQLITE_ERROR, and the hook's own result code appears only after the statement is reset.
+** Until then, only this message shows the application that the commit happened but is unconfirmed. */
 static void explain(struct connection *c) {
 	c->busy = 1;
 	int rc = sqlite3_exec(c->db, "SELECT lsnode_error()", NULL, NULL, NULL);
-	if (rc != SQLITE_WARNING) sqlite3_exec(c->db, "", NULL, NULL, NULL); /* denied by an authorizer; clear that misleading error */
+	if (rc != SQLITE_WARNING) sqlite3_exec(c->db, "", NULL, NULL, NULL); /* the SELECT failed, as when an authorizer denies it; clear that misleading error */
 	c->busy = 0;
 }
 
-/* committed is the WAL hook. SQLite calls it after each commit, with the write lock already released. Its
-** return value becomes the result of the committing statement. */
+/* committed is the WAL hook. SQLite calls it after a commit, once per changed database, with the write lock
+** already released. If the hook returns an error, the statement fails although its changes are committed. */
 static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	struct connection *c = arg;
 	int rc = confirm(c, schema);
@@ -174,8 +178,9 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	return rc;
 }
 
-/* hook installs the function committed() as the WAL hook. PRAGMA wal_autocheckpoint replaces it with SQLite's
-** own hook, whose argument is the checkpoint threshold in frames. That threshold is saved in c->checkpoint. */
+/* hook installs the function committed() as the WAL hook. SQLite's automatic checkpoints use the same hook,
+** and PRAGMA wal_autocheckpoint takes it back. The argument of SQLite's own hook is the checkpoint threshold
+** in frames. That threshold is saved in c->checkpoint, so that committed() can run the checkpoints instead. */
 static void hook(struct connection *c) {
 	void *was = sqlite3_wal_hook(c->db, committed, c);
 	if (was == c) return;
@@ -192,9 +197,9 @@ static void ends(struct connection *c, sqlite3_stmt *statement) {
 	c->left = c->ended;
 }
 
-/* want_wal switches the connection's databases to WAL mode where necessary (usually new ones), so that their
-** commits invoke the WAL hook. It skips databases on a follower. It also skips unreplicated ones, except for
-** a main database whose commits are explicitly configured to wait. */
+/* want_wal tries to switch the connection's databases to WAL mode, so that their commits invoke the WAL hook.
+** Usually only a new database needs this. It skips databases on a follower. It also skips unreplicated ones,
+** except for the main database if the connection's durability level was set explicitly. */
 static void want_wal(struct connection *c) {
 	const char *schema;
 	char role[LINE_MAX_BYTES];
@@ -207,21 +212,22 @@ static void want_wal(struct connection *c) {
 	}
 }
 
-/* begins is called when a statement starts. It reinstalls the WAL hook and records the start time. If the
-** statement writes, or runs in a transaction that may write later, begins also switches new databases to WAL
-** mode and tries to clear a stale read-only state. */
+/* begins is called when a statement or trigger starts. It reinstalls the WAL hook and records the start time.
+** If the statement writes, or runs in a transaction that may write later, begins prepares for the write where
+** possible. It switches new databases to WAL mode, and clears the read-only flag that SQLite caches after
+** reading a replica. */
 static void begins(struct connection *c, sqlite3_stmt *statement, const char *sql) {
 	hook(c);
 	int alone = sqlite3_get_autocommit(c->db), reads = sqlite3_stmt_readonly(statement);
-	/* A read-only statement cannot commit, but at its end SQLite calls the WAL hook for earlier commits made
-	** without a statement, by a BLOB handle or a backup. Those date from the end of the previous statement at
-	** the earliest. */
+	/* Record the earliest time at which the next commit to reach the WAL hook can have started. A read-only
+	** statement cannot commit. But at its end, SQLite calls the hook for earlier commits that a BLOB handle or
+	** a backup made without a statement. Such commits happened after the previous statement ended. */
 	c->begun = c->left ? c->left : alone && reads && c->ended ? c->ended : now();
 	if (alone) c->transaction = UNSET; /* a per-transaction durability level ends with its transaction */
 	if (!reads || (!alone && !c->inside)) c->error[0] = 0; /* the error was about an earlier commit */
 	c->inside = !alone;
 	c->busy = 1;
-	/* Skip pragmas, which may still set the page size of a new file. */
+	/* Do not switch to WAL mode for a PRAGMA. It may set a new file's page size, which the switch would freeze. */
 	if (c->waits != NO && !(reads && alone) && strncasecmp(sql, "PRAGMA", 6) != 0 && idle(c->db, statement)) want_wal(c);
 	c->busy = 0;
 	if (reads) {
@@ -242,8 +248,8 @@ static int traced(unsigned what, void *arg, void *statement, void *sql) {
 	return 0;
 }
 
-/* timeout_of converts an argument in seconds to milliseconds. If it is invalid, timeout_of sets an SQL
-** error and returns 0. */
+/* timeout_of converts an SQL argument from seconds to milliseconds. If the argument is NULL or out of range,
+** timeout_of sets an SQL error and returns 0. */
 static int timeout_of(sqlite3_context *ctx, sqlite3_value *v, int *timeout) {
 	double seconds = sqlite3_value_double(v);
 	if (sqlite3_value_type(v) != SQLITE_NULL && seconds >= 0 && seconds <= MAX_SECONDS) {
@@ -262,7 +268,7 @@ static enum waits waits_of(const char *name) {
 }
 
 /* answer_of sends a request to the node and makes the response the SQL function's result. For an
-** unreplicated database the result is NULL, or an error if must is set. */
+** unreplicated database the result is NULL, or an error if the must argument is nonzero. */
 static enum answer answer_of(sqlite3_context *ctx, struct node *n, const char *question, int timeout, int must) {
 	char reply[LINE_MAX_BYTES];
 	enum answer got = n ? node_ask(n, question, timeout, 0, reply) : ANSWER_NOBODY;
@@ -304,14 +310,14 @@ static void bookmark_function(sqlite3_context *ctx, int count, sqlite3_value **a
 	answer(ctx, c, "bookmark", c->timeout, 0);
 }
 
-/* sync_one waits for all commits to one database. It returns 1 if they are durable, or if the database is
-** unreplicated and must is 0. */
+/* sync_one waits until the commits to one database are durable, and returns 1 if they are. On failure it sets
+** an SQL error and returns 0. An unreplicated database is a failure only if the must argument is nonzero. */
 static int sync_one(sqlite3_context *ctx, struct connection *c, struct node *n, int must) {
 	char question[64];
 	snprintf(question, sizeof question, "sync %s %lld", waits_names[c->waits == ARCHIVE ? ARCHIVE : MAJORITY], n && n->doubted ? n->doubted : now());
 	enum answer got = answer_of(ctx, n, question, c->timeout, must);
 	if (n && (got == ANSWER_YES || got == ANSWER_NOBODY)) n->doubted = 0;
-	if (got == ANSWER_NEVER) c->hopeless = 1; /* the next commit clears this flag */
+	if (got == ANSWER_NEVER) c->hopeless = 1; /* the error repeats until the next commit, which clears this flag */
 	return got == ANSWER_YES || (got == ANSWER_NOBODY && !must);
 }
 
@@ -338,7 +344,7 @@ static void wait_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	size_t length = bookmark ? strlen(bookmark) : 0;
 	if (count > 1 && !timeout_of(ctx, args[1], &timeout)) return;
 	for (size_t i = 0; i < length; i++) {
-		if (bookmark[i] <= ' ' || bookmark[i] > '~') length = 0; /* white space could inject another request */
+		if (bookmark[i] <= ' ' || bookmark[i] > '~') length = 0; /* reject the bookmark: a newline in it could inject another request */
 	}
 	if (length == 0 || length > sizeof question - sizeof "wait ") {
 		sqlite3_result_error(ctx, "lsnode_wait: expected a bookmark returned by lsnode_bookmark()", -1);
@@ -392,7 +398,7 @@ static void reopen_function(sqlite3_context *ctx, int count, sqlite3_value **arg
 	struct connection *c = sqlite3_user_data(ctx);
 	(void)count, (void)args;
 	c->busy = 1;
-	if (reopen(c->db, NULL)) sqlite3_exec(c->db, "PRAGMA schema_version", NULL, NULL, NULL); /* forces a read of the file header */
+	if (reopen(c->db, NULL)) sqlite3_exec(c->db, "PRAGMA schema_version", NULL, NULL, NULL); /* read the file header, so that SQLite finds out whether the file is still read-only */
 	c->busy = 0;
 	sqlite3_result_int(ctx, sqlite3_db_readonly(c->db, "main") == 0);
 }
@@ -401,7 +407,7 @@ static void exec_function(sqlite3_context *ctx, int count, sqlite3_value **args)
 	struct connection *c = sqlite3_user_data(ctx);
 	int rc;
 	struct node *n = node_of(c, "main", &rc);
-	c->busy = 1; /* exec queries the connection's settings */
+	c->busy = 1; /* hide from the trace callback the queries that read the connection's settings */
 	if (rc == SQLITE_OK) exec(ctx, c->db, n, c->timeout, count, args);
 	else sqlite3_result_error_code(ctx, rc);
 	c->busy = 0;
@@ -438,7 +444,8 @@ static const struct {
 };
 enum { FUNCTIONS = sizeof functions / sizeof *functions };
 
-/* define registers the SQL functions. After an error, none of them is registered. */
+/* define registers the SQL functions. After an error, it tries to remove those that it has registered. SQLite
+** refuses the removal while a statement is running. */
 static int define(struct connection *c) {
 	const int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
 	int rc = SQLITE_OK, i;
@@ -456,9 +463,10 @@ struct loading {
 	int rc; /* result of define, or -1 if it was not called */
 };
 
-/* define_once is an sqlite3_exec callback that calls define. While a statement is running, SQLite refuses
-** to redefine a function with SQLITE_BUSY, which reveals that the extension is already loaded. Probing by
-** calling a function instead would write to SQLite's error log on the first load. */
+/* define_once is an sqlite3_exec callback that registers the SQL functions while a statement is running. In
+** that state SQLite returns SQLITE_BUSY for a function that already exists, which reveals that the extension
+** is already loaded. Calling one of the functions would reveal it too, but on the first load the failed call
+** would appear in SQLite's error log. */
 static int define_once(void *arg, int count, char **columns, char **names) {
 	struct loading *l = arg;
 	(void)count, (void)columns, (void)names;
@@ -466,7 +474,8 @@ static int define_once(void *arg, int count, char **columns, char **names) {
 	return 0;
 }
 
-/* configure reads the defaults from the environment. It returns an error message, or NULL on success. */
+/* configure reads the default durability level and timeout from the environment. It returns an error message,
+** or NULL on success. */
 static const char *configure(struct connection *c) {
 	const char *waits = getenv("LSNODE_COMMIT_WAITS"), *timeout = getenv("LSNODE_COMMIT_TIMEOUT");
 	if (waits && waits[0] && (c->waits = waits_of(waits)) == UNSET) return "lsnode: LSNODE_COMMIT_WAITS: expected majority, archive or no";
@@ -502,8 +511,8 @@ __attribute__((visibility("default"))) int sqlite3_lsnode_init(sqlite3 *db, char
 	}
 	struct loading l = {c, -1};
 	sqlite3_exec(db, "SELECT 1", define_once, &l, NULL);
-	if (l.rc == SQLITE_BUSY) return SQLITE_OK; /* already loaded */
-	if (l.rc == -1) l.rc = define(c); /* an authorizer denied the statement */
+	if (l.rc == SQLITE_BUSY) return SQLITE_OK; /* the extension is already loaded into this connection */
+	if (l.rc == -1) l.rc = define(c); /* the SELECT did not run, as when an authorizer denies it */
 	if (l.rc != SQLITE_OK) return l.rc;
 	hook(c);
 	sqlite3_trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, traced, c);

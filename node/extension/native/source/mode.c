@@ -4,28 +4,28 @@
 ** therefore switches the mode before the first write statement.
 **
 ** The application's connection cannot change the mode while a statement is running, and SQLite offers no
-** earlier callback that identifies a write. A second connection can: the first one holds no lock yet, and
-** sees the new mode when its statement takes one.
+** earlier callback that identifies a write. The extension therefore opens a second connection to change the
+** mode. The application's connection holds no lock yet, and sees the new mode when its statement takes one.
 **
-** Nothing here may read the database through the first connection. It would hold that lock until the
-** statement ends and, in WAL mode, a snapshot that may be too old to write to.
+** Nothing here may start a transaction on the application's connection. That connection would hold the read
+** lock until its statement ends. In WAL mode it would also hold a snapshot that may be too old to write to.
 **
-** Switching also fixes the page size of a new file, so the second connection copies the application's
+** Switching also freezes a new file's page size, so the second connection copies the application's
 ** setting. Files that may be encrypted or use a custom VFS are left alone.
 */
 #include "mode.h"
 #include <stdio.h>
 #include <string.h>
 
-/* keep is an sqlite3_exec callback that stores the first column of the last row. */
+/* keep is an sqlite3_exec callback that copies a row's first column, unless it is NULL, to a 16-byte buffer. */
 static int keep(void *to, int count, char **columns, char **names) {
 	(void)names;
 	if (count > 0 && columns[0]) snprintf(to, 16, "%s", columns[0]);
 	return 0;
 }
 
-/* ask stores the value of a pragma in the 16-byte buffer said, or "" on failure, and returns that buffer. The
-** pragma must not read the file. */
+/* ask queries a pragma and returns its value as text, or "" on failure. The text is stored in the last
+** argument, a 16-byte buffer. The pragma must not leave a lock on the database file. */
 static const char *ask(sqlite3 *db, const char *schema, const char *pragma, char *said) {
 	said[0] = 0;
 	char *sql = sqlite3_mprintf("PRAGMA \"%w\".%s", schema, pragma);
@@ -34,7 +34,7 @@ static const char *ask(sqlite3 *db, const char *schema, const char *pragma, char
 	return said;
 }
 
-/* file mirrors the first fields of SQLite's sqlite3_file. */
+/* struct file mirrors SQLite's sqlite3_file and the first entries of its method table. */
 struct file {
 	const struct {
 		int version;
@@ -44,7 +44,7 @@ struct file {
 };
 
 int mode_is_wal(sqlite3 *db, const char *schema) {
-	enum { READ_VERSION = 19, WAL = 2 }; /* offset and value in the database header */
+	enum { READ_VERSION = 19, WAL = 2 }; /* offset of the read version in the database header, and its value in WAL mode */
 	struct file *f = NULL;
 	unsigned char version = 0;
 	sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f);

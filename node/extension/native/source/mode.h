@@ -6,8 +6,9 @@
 int mode_is_wal(sqlite3 *db, const char *schema);
 
 /*
-** mode_set_wal switches a new database to WAL mode. The connection must be idle, apart from the statement
-** that is just starting. Errors are ignored; the next call to mode_is_wal shows the result.
+** mode_set_wal tries to switch a database to WAL mode, unless it may be encrypted or uses a custom VFS. The
+** connection must be idle, apart from the statement that is just starting. Errors are ignored; the next call
+** to mode_is_wal shows the result.
 */
 void mode_set_wal(sqlite3 *db, const char *schema);
 #endif

@@ -17,7 +17,8 @@
 ** timeout given to the node. Both are in milliseconds. */
 enum { RETRY = 20, GRACE = 2000 };
 
-/* MAX_EXEC is the node's maxExec, the size limit of an exec request. TOO_BIG is SQLite's result code for it. */
+/* MAX_EXEC is the size limit of an lsnode_exec request. It must match maxExec in exec.go. TOO_BIG is
+** SQLITE_TOOBIG, the result code for a larger request. */
 enum { MAX_EXEC = 16 << 20, TOO_BIG = 18 };
 
 static long long now(void) {
@@ -43,8 +44,9 @@ void node_hang_up(struct node *n) {
 	n->fd = -1;
 }
 
-/* address fills in the socket address for path. A path too long for sun_path is reached through its
-** directory in /proc/self/fd; the caller must then close *dir. */
+/* address fills in the socket address for path, and returns 0 or an errno value. If the path is too long for
+** sun_path, address opens its directory and refers to it through /proc/self/fd. The caller must then close the
+** descriptor in *dir, which is otherwise -1. */
 static int address(const char *path, struct sockaddr_un *a, int *dir) {
 	const char *name = strrchr(path, '/');
 	size_t length = strlen(path);
@@ -206,12 +208,12 @@ enum answer node_exec(struct node *n, const char *message, size_t length, int ti
 	struct pollfd old = {n->fd, POLLIN, 0};
 	int err;
 	*value = NULL;
-	if (n->fd >= 0 && poll(&old, 1, 0) != 0) node_hang_up(n); /* the node closed the connection after the last request */
+	if (n->fd >= 0 && poll(&old, 1, 0) != 0) node_hang_up(n); /* an idle socket is readable if the node has closed it, so reconnect */
 	while ((err = dial(n)) != 0) {
 		if (err == ENOENT && !n->seen) return ANSWER_NOBODY;
 		if (!again(n, err, end, reply)) return ANSWER_NO;
 	}
-	if (length > MAX_EXEC) { /* the node would close the connection, which leaves the outcome unknown */
+	if (length > MAX_EXEC) { /* fail here: the node would just disconnect, and the caller could not tell whether the statement ran */
 		snprintf(reply, LINE_MAX_BYTES, "%d lsnode_exec: the statement and its arguments exceed 16 MiB; send less in one call", TOO_BIG);
 		return ANSWER_NO;
 	}

@@ -1,8 +1,8 @@
 /*
 ** The client side of the protocol between the extension and the node. The node listens on the socket
 ** PATH-lsnode next to the database file, open to any user who can read that file. Requests and responses
-** are single lines. A response is "+" and the result, "-" and an error message, or "!" and the reason that
-** the outcome can never be known.
+** are single lines, except that lsnode_exec adds a payload after the line. A response line has one of three
+** forms: "+" and the result, "-" and an error message, or "!" and the reason why the outcome can never be known.
 */
 #ifndef LSNODE_NODE_H
 #define LSNODE_NODE_H
@@ -18,7 +18,7 @@ struct node {
 	int fd;            /* socket connected to the node, or -1 */
 	int pid;           /* process that opened fd, to detect a fork */
 	int seen;          /* connecting to the socket has succeeded before, so the database is replicated */
-	int wal;           /* the database is in WAL mode */
+	int wal;           /* the database is known to be in WAL mode */
 	long long told;    /* start time of the last commit that the WAL hook reported for this database */
 	long long doubted; /* start time of the earliest unconfirmed commit, or 0 */
 	char path[1];      /* socket path; allocated beyond the end of the struct */
@@ -30,9 +30,10 @@ enum answer { ANSWER_YES, ANSWER_NO, ANSWER_NEVER, ANSWER_NOBODY };
 
 /*
 ** node_ask sends a request and waits for the response. timeout is in milliseconds and is appended to the
-** request line. reply must hold LINE_MAX_BYTES and receives the result or the error message. An unreachable
-** node is retried until the timeout. If the socket does not exist and was never seen, node_ask returns
-** ANSWER_NOBODY immediately, unless must is set.
+** request line. The reply buffer must hold LINE_MAX_BYTES and receives the result or the error message. An
+** unreachable node is retried until the timeout, unless the error is permanent, such as a denied permission.
+** If the socket does not exist and was never connected to, node_ask returns ANSWER_NOBODY immediately. A
+** nonzero must argument makes it retry in that case too.
 */
 enum answer node_ask(struct node *n, const char *question, int timeout, int must, char *reply);
 

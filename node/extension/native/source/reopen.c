@@ -1,8 +1,9 @@
 /*
-** Once a connection has read a fenced replica, SQLite marks it read-only for its lifetime (in
-** BtShared.btsFlags) and rejects all writes, even after the node becomes primary. SQLite clears the flag
-** when a transaction starts while SQLITE_DBCONFIG_RESET_DATABASE is on. But with that setting the database
-** appears empty, and a write would really erase it. These rules make it safe:
+** This file lets a connection write again after its node becomes primary. A replica's header marks the file
+** read-only. Once a connection has read that header, SQLite caches the flag (in BtShared.btsFlags) and rejects
+** all writes, even after the header changes. SQLite clears the flag when a transaction starts while
+** SQLITE_DBCONFIG_RESET_DATABASE is on. But with that setting the database appears empty, and a write would
+** really erase it. These rules make it safe to use the setting:
 **
 **   - The transaction is a read that a zero-page backup starts and ends within one call to
 **     sqlite3_backup_step. No statement runs in it and nothing is written, so a crash is harmless.
@@ -70,7 +71,7 @@ static void look_anew(sqlite3 *db, const char *schema, sqlite3 *nowhere) {
 	sqlite3_backup_finish(nothing);
 }
 
-/* forget_schema makes SQLite reload the schema. It returns 0 on failure. */
+/* forget_schema discards the connection's cached schema, so that SQLite reloads it. It returns 0 on failure. */
 static int forget_schema(sqlite3 *db) {
 	int writable_schema = 0, used = 0, peak;
 	sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, -1, &writable_schema);
@@ -78,7 +79,8 @@ static int forget_schema(sqlite3 *db) {
 		if (writable_schema) sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
 		return 1;
 	}
-	/* An authorizer denied the pragma. Fall back to the method of SQLite's shell, which some builds omit. */
+	/* The pragma failed, as when an authorizer denies it. Fall back to a test interface that also discards the
+	** schema. Some builds of SQLite omit that interface, so check that the schema is gone. */
 	sqlite3_test_control(SQLITE_TESTCTRL_IMPOSTER, db, "main", 0, 1);
 	sqlite3_db_status(db, SQLITE_DBSTATUS_SCHEMA_USED, &used, &peak, 0);
 	return used == 0;

@@ -13,8 +13,9 @@
 */
 int reopen(sqlite3 *db, sqlite3_stmt *running);
 
-/* idle reports whether the connection holds no lock and runs no statement besides the current one. It
-** always returns 0 before SQLite 3.34, which cannot report this. */
+/* idle reports whether the connection has no transaction in progress and runs no statement besides the current
+** one. The current statement is the second argument; if that is NULL, any one statement may be running. Before
+** SQLite 3.34, which lacks sqlite3_txn_state, idle always returns 0. */
 int idle(sqlite3 *db, sqlite3_stmt *running);
 
 /* schema_name returns the name of the connection's i-th database, or NULL after the last one. Before SQLite

@@ -48,7 +48,7 @@ typedef int sqlite_trace(unsigned, void *, void *, void *);
 #define SQLITE_DBSTATUS_CACHE_USED_SHARED 11
 #define SQLITE_TESTCTRL_IMPOSTER 25
 
-/* Indexes into the table, which is struct sqlite3_api_routines in sqlite3ext.h. */
+/* Indexes into SQLite's table of API functions, struct sqlite3_api_routines in sqlite3ext.h. */
 enum {
 	AT_bind_value = 12,
 	AT_busy_timeout = 14,
@@ -106,10 +106,10 @@ enum {
 	AT_db_name = 264,
 };
 
-/* First versions with sqlite3_txn_state, PRAGMA writable_schema=RESET and sqlite3_db_name. */
+/* The first SQLite versions with sqlite3_txn_state, PRAGMA writable_schema=RESET and sqlite3_db_name. */
 enum { HAS_TXN_STATE = 3034000, HAS_SCHEMA_RESET = 3037000, HAS_DB_NAME = 3039000 };
 
-extern void **lsnode_api __attribute__((visibility("hidden"))); /* the function table */
+extern void **lsnode_api __attribute__((visibility("hidden"))); /* the table of API functions that the host's SQLite provides */
 
 #define SQLITE_CALL(name, type) ((type)lsnode_api[AT_##name])
 #define sqlite3_backup_finish SQLITE_CALL(backup_finish, int (*)(sqlite3_backup *))

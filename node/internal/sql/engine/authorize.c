@@ -1,4 +1,4 @@
-/* The authorizer, which decides what clients' SQL may do and records facts about each statement. */
+/* SQLite's authorizer callback, which decides what clients' SQL may do and records facts about each statement. */
 #include "connection.h"
 #include <string.h>
 #include <strings.h>
@@ -12,21 +12,23 @@ enum {
 	ALTER_TABLE = 26, REINDEX = 27, ANALYZE = 28, CREATE_VTABLE = 29, DROP_VTABLE = 30, FUNCTION = 31, SAVEPOINT = 32, RECURSIVE = 33,
 };
 
-/* Pragmas that are allowed with or without an argument. The last two write to the database like any statement. */
+/* Pragmas that are allowed with or without an argument. Setting application_id or user_version is an ordinary
+** write to the database. */
 static const char *const unrestricted[] = {
 	"collation_list", "compile_options", "data_version", "database_list", "foreign_key_check", "foreign_key_list", "freelist_count",
 	"function_list", "index_info", "index_list", "index_xinfo", "integrity_check", "module_list", "page_count", "pragma_list",
 	"quick_check", "shrink_memory", "table_info", "table_list", "table_xinfo", "application_id", "user_version", 0,
 };
-/* Pragmas that may only be read. */
+/* Pragmas that may be read but not set. As an exception, journal_mode may be set to WAL. */
 static const char *const read_only[] = {"auto_vacuum", "encoding", "journal_mode", "max_page_count", "page_size", "schema_version", 0};
-/* Pragmas that may be read, and whose assignments are ignored. Libraries set them when they connect. They do not
-** change any result, but would override how the node manages durability, disk space and memory. */
+/* Pragmas that may be read, and whose assignments are ignored. Client libraries set them when they connect. The
+** assignments would change no query result, but would override how the node manages durability, disk space and
+** memory. */
 static const char *const ignored[] = {
 	"cache_spill", "checkpoint_fullfsync", "fullfsync", "journal_size_limit", "mmap_size", "synchronous", "temp_store", "threads", 0,
 };
-/* Pragmas that affect only the client's connection. The engine sets them again on each connection that a stream
-** uses, and restores the initial value for the next client. */
+/* Pragmas that a client may set for itself, with their initial values. Clients share pooled connections, so the
+** engine applies a client's values to each connection that the client borrows. */
 static const struct setting settings[] = {
 	{"analysis_limit", "0"}, {"automatic_index", "1"}, {"busy_timeout", "5000"}, {"cache_size", "-2000"},
 	{"case_sensitive_like", "0"}, {"cell_size_check", "0"}, {"defer_foreign_keys", "0"}, {"foreign_keys", "1"},
@@ -36,7 +38,7 @@ static const struct setting settings[] = {
 };
 /* Allowed virtual table modules. They access only the database itself. */
 static const char *const modules[] = {"dbstat", "fts3", "fts3tokenize", "fts4", "fts4aux", "fts5", "fts5vocab", "rtree", "rtree_i32", 0};
-/* Denied functions, which have side effects. */
+/* SQL functions that clients may not call, because they have side effects. */
 static const char *const effects[] = {"fts3_tokenizer", "load_extension", 0};
 
 static int among(const char *const *list, const char *name) {
@@ -46,10 +48,12 @@ static int among(const char *const *list, const char *name) {
 	return 0;
 }
 
-/* setting_at returns element i of settings. The element after the last has no name. */
+/* setting_at returns entry i of the table of pragmas that a client may set. The entry that ends the table has a
+** NULL name. */
 const struct setting *setting_at(int i) { return &settings[i]; }
 
-/* setting_value_valid reports whether value is a short word or integer, which needs no escaping in SQL or in a baton. */
+/* setting_value_valid reports whether a pragma value is a short word or integer. Such a value needs no escaping
+** in SQL, or in the token that carries a client's settings between requests. */
 int setting_value_valid(const char *value) {
 	size_t n = strspn(value, "+-0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ");
 	return n > 0 && n <= MAX_SETTING_VALUE && value[n] == 0;
@@ -63,7 +67,8 @@ static int authorize_pragma(struct connection *c, const char *name, const char *
 	}
 	for (int i = 0; settings[i].name; i++) {
 		if (strcasecmp(settings[i].name, name) != 0) continue;
-		/* The pragma reports the timeout of SQLite's own busy handler, so install that handler for a moment. */
+		/* PRAGMA busy_timeout reports the timeout of SQLite's own busy handler, so install that handler with the
+		** client's timeout. The engine's handler is reinstalled after the statement is prepared. */
 		if (strcasecmp(name, "busy_timeout") == 0) sqlite3_busy_timeout(c->db, c->busy_ms);
 		if (!value) return OK;
 		if (!setting_value_valid(value) || (schema && strcasecmp(schema, "main") != 0)) return DENY;
@@ -74,14 +79,16 @@ static int authorize_pragma(struct connection *c, const char *name, const char *
 	return DENY;
 }
 
-/* note_write records a table that DROP TABLE writes through a foreign key action or a trigger. */
+/* note_write records the first other table that a DROP TABLE may write through a foreign key action or a trigger.
+** It ignores SQLite's internal tables, and does nothing for other statements. */
 static int note_write(struct connection *c, const char *table) {
 	if (!c->dropped || c->also_writes || strcasecmp(table, c->dropped) == 0 || strncasecmp(table, "sqlite_", 7) == 0) return OK;
 	return (c->also_writes = sqlite3_mprintf("%s", table)) ? OK : DENY;
 }
 
-/* authorize allows only the listed actions, pragmas and virtual table modules, and every function except those in
-** effects. */
+/* authorize is SQLite's authorizer callback. For a client's SQL, it allows only the actions, pragmas and virtual
+** table modules that this file lists. It allows every SQL function that is not on a short denylist. The engine's
+** own SQL is not checked. */
 int authorize(void *arg, int action, const char *first, const char *second, const char *schema, const char *by) {
 	struct connection *c = arg;
 	(void)by;
@@ -91,7 +98,7 @@ int authorize(void *arg, int action, const char *first, const char *second, cons
 	case DROP_VIEW: case READ: case SELECT: case TRANSACTION: case ALTER_TABLE: case REINDEX: case ANALYZE:
 	case DROP_VTABLE: case SAVEPOINT: case RECURSIVE:
 		return OK;
-	case INSERT: /* Creating any object inserts a row into the schema table. */
+	case INSERT: /* This also detects new temporary objects, because creating one inserts into the temp schema table. */
 		if (schema && strcasecmp(schema, "temp") == 0) c->has_temp = 1;
 		return note_write(c, first);
 	case DELETE: case UPDATE:

@@ -28,21 +28,22 @@ static int must_stop(struct connection *c) {
 	return c->expired || __atomic_load_n(&c->canceled, __ATOMIC_RELAXED);
 }
 
-/* progress is the progress handler. It interrupts instead of returning nonzero, because SQLite also calls it
-** after a statement has committed, and would then report that statement as failed. */
+/* progress is SQLite's progress handler, which stops a statement that was canceled or has run out of time. It
+** calls sqlite3_interrupt instead of returning nonzero. SQLite also runs the handler after a statement has
+** committed, and a nonzero result would then make the committed statement fail. */
 static int progress(void *arg) {
 	struct connection *c = arg;
 	if (must_stop(c)) sqlite3_interrupt(c->db);
 	return 0;
 }
 
-/* busy is the busy handler. The worker's own writers wait in a queue, so it runs only when another process holds
-** a lock. Such locks are usually brief, so it starts with shorter pauses than SQLite's handler. */
+/* busy is SQLite's busy handler. Writers in this process take turns in a queue, so the lock usually belongs to
+** another process. Such locks tend to be brief, so this handler starts with shorter pauses than SQLite's own. */
 static int busy(void *arg, int attempt) {
 	struct connection *c = arg;
 	if (attempt == 0) {
 		c->busy_since = now_ms();
-		prctl(PR_SET_TIMERSLACK, 50000UL); /* Linux's default; the node may start the worker with coarser timers */
+		prctl(PR_SET_TIMERSLACK, 50000UL); /* restore Linux's default for short sleeps; the node may start this process with coarser timers */
 	}
 	if (must_stop(c) || now_ms() - c->busy_since + c->waited_ms >= c->busy_ms) return 0;
 	usleep(attempt < 6 ? 50 << attempt : 3000);
@@ -58,15 +59,16 @@ static int committed(void *arg, sqlite3 *db, const char *schema, int frames) {
 	return OK;
 }
 
-/* committing is the commit hook. Unlike the WAL hook, it also runs if the file is not in WAL mode, and if the
-** transaction has changed nothing. */
+/* committing is SQLite's commit hook, which records that a write transaction has reached its commit. Unlike the
+** WAL hook, it also runs if the file is not in WAL mode, and if the transaction has changed nothing. */
 static int committing(void *arg) {
 	struct connection *c = arg;
 	c->committing = 1;
 	return OK;
 }
 
-/* observe copies SQLite's state to c. It also reinstalls the busy handler, which PRAGMA busy_timeout replaces. */
+/* observe copies SQLite's transaction state and change counters to c, where Go reads them. It also reinstalls the
+** busy handler, which PRAGMA busy_timeout replaces. */
 static void observe(struct connection *c) {
 	c->autocommit = sqlite3_get_autocommit(c->db);
 	c->writing = sqlite3_txn_state(c->db, "main") == TXN_WRITE;
@@ -143,14 +145,16 @@ void connection_begin_client(struct connection *c, int64_t rowid, int64_t change
 	c->total_offset = total - c->total;
 }
 
-/* connection_limit interrupts statements that are still running after ms milliseconds. */
+/* connection_limit sets a deadline ms milliseconds from now, after which statements are interrupted. waited_ms is
+** the time that the client has already spent waiting to write, and is deducted from the busy timeout. */
 void connection_limit(struct connection *c, int64_t ms, int waited_ms) {
 	c->deadline = now_ms() + ms;
 	c->expired = 0;
 	c->waited_ms = waited_ms;
 }
 
-/* connection_foreign_keys turns foreign key enforcement on or off, unless on is -1, and returns the setting. */
+/* connection_foreign_keys enables (1) or disables (0) foreign key enforcement, or leaves it unchanged (-1). It
+** returns the resulting setting. */
 int connection_foreign_keys(struct connection *c, int on) {
 	sqlite3_db_config(c->db, CONFIG_FOREIGN_KEYS, on, &on);
 	return on;
@@ -196,14 +200,15 @@ static int read_row(struct connection *c, sqlite3_stmt *s) {
 	return ROW;
 }
 
-/* statement_step advances s by one row, which it reads if want_row is set, and returns SQLite's result code. */
+/* statement_step advances s by one row and returns SQLite's result code. If want_row is set, it also copies the
+** row to c->cells, and returns ROW_UNREADABLE if there is not enough memory for that. */
 int statement_step(struct connection *c, sqlite3_stmt *s, int want_row) {
 	int rc = sqlite3_step(s);
 	c->version = sqlite3_stmt_status(s, STMTSTATUS_REPREPARE, 0);
 	return rc == ROW && want_row ? read_row(c, s) : rc;
 }
 
-/* statement_reset ends the execution of s and releases its arguments. */
+/* statement_reset ends the execution of s and clears its bound parameters. */
 void statement_reset(struct connection *c, sqlite3_stmt *s) {
 	sqlite3_reset(s);
 	sqlite3_clear_bindings(s);

@@ -1,8 +1,8 @@
-/* The C side of a connection. It exists to make few cgo calls: each function does several things and leaves
-** its results in struct connection, which Go reads directly. */
+/* The C side of a connection. It reduces the number of cgo calls: most functions do several things and
+** leave their results in struct connection, which Go reads directly. */
 #include "sqlite.h"
 
-/* A column of the current row. bytes is valid until the statement is stepped or reset. */
+/* A column of the current row. The bytes pointer is valid until the statement is stepped or reset. */
 struct cell {
 	int kind; /* SQLite's datatype code */
 	int length;
@@ -11,7 +11,7 @@ struct cell {
 	const void *bytes;
 };
 
-/* A pragma that belongs to a client's stream, and its value on a new connection. */
+/* A pragma that each client may set for itself, and its value on a new connection. */
 struct setting {
 	const char *name, *initial;
 };
@@ -23,35 +23,38 @@ enum { ROW_UNREADABLE = -1 };
 
 struct connection {
 	sqlite3 *db;
-	int commits;    /* commits that have written to the WAL */
-	int committing; /* a write transaction has reached its commit, in any journal mode */
+	int commits;    /* number of commits that have written to the WAL since Go last reset this field */
+	int committing; /* set when a write transaction reaches its commit, in any journal mode; Go resets it */
 	int internal; /* the engine's own SQL is running, which the authorizer does not check */
 
-	/* The state after the last call that may have changed it. */
+	/* SQLite's transaction state and change counters, copied after a statement is prepared or reset and after
+	** the engine runs its own SQL. */
 	int autocommit, writing;
 	int64_t rowid, changes, total;
 
-	/* The current row. version is the number of times that SQLite has recompiled its statement. */
+	/* The current row. The version field is the number of times that SQLite has recompiled its statement. */
 	struct cell *cells;
 	int columns, capacity, version;
 
-	/* Limits for the running statement. Only canceled may be written by another thread. */
-	int64_t deadline; /* milliseconds on the monotonic clock; 0 if no client statement is running */
-	int expired;      /* the deadline has passed */
+	/* Limits for the running statement. While it runs, another thread may write only the canceled field. */
+	int64_t deadline; /* milliseconds on the monotonic clock; 0 means no limit */
+	int expired;      /* a check has found that the deadline has passed */
 	int32_t canceled;
-	int busy_ms, waited_ms; /* the client's busy timeout, and the part already spent in the writers' queue */
+	int busy_ms, waited_ms; /* the client's busy timeout, and the part of it already spent waiting for a turn to write */
 	int64_t busy_since;
 
-	/* The client's values of changes() and total_changes(); see functions.c. */
+	/* State that makes changes() and total_changes() return the current client's values on a pooled connection.
+	** See functions.c. */
 	int inherit_changes;
 	int64_t client_changes, total_offset, total_at_start;
 
-	/* Observations of the authorizer. All but has_temp refer to the statement that was prepared last. */
+	/* Facts that SQLite's authorizer callback records. All but has_temp refer to the statement that was prepared
+	** last. */
 	int has_temp;      /* the temp schema may contain objects */
-	int setting;       /* index in settings of the pragma that the statement sets, or -1 */
+	int setting;       /* the pragma that the statement sets, as an index for setting_at, or -1 */
 	char setting_value[MAX_SETTING_VALUE + 1];
 	char *dropped;     /* the table that the statement drops, or NULL */
-	char *also_writes; /* another table that dropping it may change, or NULL */
+	char *also_writes; /* another table that the DROP TABLE may change, or NULL */
 };
 
 int connection_open(struct connection *c, const char *path, int write, int max_value);

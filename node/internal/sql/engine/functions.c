@@ -3,8 +3,9 @@
 
 enum { UTF8 = 1, DETERMINISTIC = 0x800, INNOCUOUS = 0x200000 };
 
-/* client_changes returns the client's value of changes(). SQLite has no way to set its counters, so until the client
-** has run a statement that sets them, they still hold the values of the connection's previous client. */
+/* client_changes returns the value of the SQL function changes() for the current client. Clients share pooled
+** connections, and SQLite has no way to set that counter. Until the client runs a statement that updates the
+** counter, it belongs to the previous client, so the value saved from the client's session is returned instead. */
 int64_t client_changes(struct connection *c) {
 	if (c->inherit_changes && sqlite3_total_changes64(c->db) == c->total_at_start) return c->client_changes;
 	return sqlite3_changes64(c->db);
@@ -23,13 +24,14 @@ static void total_changes(sqlite3_context *context, int argc, sqlite3_value **ar
 
 static int is_letter(unsigned char ch) { return (ch | 0x20) >= 'a' && (ch | 0x20) <= 'z'; }
 
-/* soundex_digit returns the digit for a byte, or '0' if it has none. Like SQLite, it ignores the high bit. */
+/* soundex_digit returns the Soundex digit for a byte, or '0' if it has none. Like SQLite, it ignores the high bit. */
 static char soundex_digit(unsigned char ch) {
 	ch &= 0x7f;
 	return is_letter(ch) ? "01230120022455012623010202"[(ch | 0x20) - 'a'] : '0';
 }
 
-/* soundex implements SQLite's optional function of that name, which Debian enables and go-sqlite3 cannot. */
+/* soundex implements SQLite's optional SQL function of that name. Debian's SQLite includes it, but go-sqlite3 has
+** no build tag to enable it. */
 static void soundex(sqlite3_context *context, int argc, sqlite3_value **argv) {
 	const unsigned char *text = sqlite3_value_text(argv[0]);
 	char code[] = "?000";

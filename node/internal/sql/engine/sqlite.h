@@ -1,7 +1,7 @@
 /*
 ** Declarations of the SQLite functions that this package calls. The definitions come from mattn/go-sqlite3,
-** in the same binary. They are declared weak so that cgo's trial link, which does not include that package,
-** succeeds. The final link always resolves them.
+** in the same binary. cgo's trial link of this package does not include go-sqlite3, so the functions are
+** declared weak (except sqlite3_commit_hook). The final link resolves them.
 */
 #include <stdint.h>
 
