@@ -153,6 +153,9 @@ func TestBootstrapFromArchive(t *testing.T) {
 // The next start completes a bootstrap that was interrupted during or after the restore, and removes the
 // temporary files.
 func TestBootstrapResumes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	for name, cut := range map[string]func(t *testing.T, cfg Config){
 		"when all was restored": func(*testing.T, Config) {},

@@ -141,6 +141,9 @@ func TestMajority(t *testing.T) {
 // TestBacklog checks that the status shows the backlog during a store outage, and that the backlog is then
 // uploaded in several segments.
 func TestBacklog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		p := testPolicy()
@@ -170,6 +173,9 @@ func TestBacklog(t *testing.T) {
 // TestGap checks that the archive continues from a snapshot if the log has dropped unarchived transactions,
 // and that earlier points stay restorable.
 func TestGap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())

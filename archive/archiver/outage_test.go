@@ -12,6 +12,9 @@ import (
 // A restore to a time during the outage must be accurate to two seconds. Once only merged segments remain, it
 // must be accurate to one minute.
 func TestAsFineAfterAnOutage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	inWorld(t, func(w *world) {
 		t := w.t
 		w.newTerm(testPolicy())

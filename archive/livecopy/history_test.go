@@ -132,6 +132,9 @@ func TestFollowAfterTakeover(t *testing.T) {
 // even if that epoch has no commit yet. A restarted follower does not switch back when it can reach only the
 // destination with the lower epoch.
 func TestFollowTwoHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, commits := range []int{0, 1} {
 		abandoned := newWorld(t, store.NewMemory(nil))
 		abandoned.step()
@@ -213,6 +216,9 @@ func TestFollowLitestreamReinitialized(t *testing.T) {
 //   - While the stale destination does not respond, new commits must still arrive. Promoting the replica to a
 //     writable database must succeed, with a warning.
 func TestFollowSilentDestination(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	live := store.NewMemory(nil)
 	w := newWorld(t, live)
 	_, stale := w.fork()
@@ -251,6 +257,9 @@ func TestFollowSilentDestination(t *testing.T) {
 // If one archive destination responds to polls but its downloads hang, the follower downloads from the other
 // destination.
 func TestFollowStalledDownload(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newWorld(t, store.NewMemory(nil))
 	w.step()
 	_, stalling := w.fork()

@@ -59,6 +59,9 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 // correct database or an error. Check must report the damage, except for the removal of the objects in the
 // undetectable map.
 func TestEveryDamageIsTold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -29,6 +29,9 @@ func encrypted(t *testing.T, st store.Store) store.Store {
 // Flipping a bit in an encrypted object never makes a restore return wrong data. The test tries about 50
 // positions in each object.
 func TestDamageOfAnEncryptedArchiveIsTold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	m := store.NewMemory(nil)
 	st := encrypted(t, m)
 	w := archivetest.Build(t, st, "app", twoEpochs)

@@ -128,6 +128,9 @@ func TestCheckComparesObjects(t *testing.T) {
 }
 
 func TestManySegments(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	many := 2000
 	if os.Getenv("LSNODE_LONG") != "" {
 		many = 100_000

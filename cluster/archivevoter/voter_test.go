@@ -259,6 +259,9 @@ func TestClaimIsOver(t *testing.T) {
 // A vote or lease renewal takes effect only if the store applied the write. If the store applied it but the
 // response was lost, the voter still reports success.
 func TestLostAnswers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	st := store.NewMemory(nil)
 	p := newPair(t, st)
 	lost := errors.New("connection reset")
@@ -309,6 +312,9 @@ func TestBothWrite(t *testing.T) {
 
 // The archive voter stops voting if the object that stores its state is deleted or rolled back.
 func TestLostRecord(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, tt := range []struct {
 		name string
 		harm func(st *store.Memory, old []byte) error

@@ -17,6 +17,9 @@ import (
 // A leader that receives a heartbeat from a later term steps down before it adopts that term. The next
 // proposal is rejected instead of being stored under the new leader's term.
 func TestOldLeaderHearsLaterOne(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -97,6 +97,9 @@ func TestRestartFromSnapshot(t *testing.T) {
 }
 
 func TestRestoreIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	machine := &concatMachine{text: "kept"}
 	endless := io.NopCloser(io.LimitReader(zeros{}, maxSnapshot+10))
 	if err := (&fsm{machine: machine}).Restore(endless); err == nil || machine.text != "kept" {

@@ -76,6 +76,9 @@ func openAlone(ctx context.Context, t *testing.T, dir string) (*consensus.Consen
 
 // After SIGKILL at a random moment, every acknowledged command is present exactly once and in order.
 func TestKilledWhileApplying(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Log("seed", seed)

@@ -103,6 +103,9 @@ func (n *node) eventually(t *testing.T, what string, ok func() bool) {
 }
 
 func TestConvergesAndSeesADeath(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
 	nodes := []*node{w.start("a", "c1"), w.start("b", "c1"), w.start("c", "c1")}
@@ -153,6 +156,9 @@ func TestConvergesAndSeesADeath(t *testing.T) {
 // A node that restarts before its death is detected appears at its new address. When gossip later detects the
 // death of the old process, the node stays alive.
 func TestQuickRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
@@ -172,6 +178,9 @@ func TestQuickRestart(t *testing.T) {
 
 // Gossip ignores another cluster with the same token, a node with another token, and random packets.
 func TestOthersAreIgnored(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
 	a, b := w.start("a", "c1"), w.start("b", "c1")

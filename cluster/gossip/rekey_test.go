@@ -12,6 +12,9 @@ const decryptFailure = "no installed keys could decrypt"
 // While the gossip key is rotated one node at a time, all nodes can decrypt all messages. Afterward, a node
 // with the old key is rejected.
 func TestRekey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	w := &world{t: t, token: secure.NewToken()}
 	nodes := []*node{w.start("a", "c1"), w.start("b", "c1"), w.start("c", "c1")}

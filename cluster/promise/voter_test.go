@@ -70,6 +70,9 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 // write. The voter first waits for a lease that it granted to expire. When the voter is primary itself, it
 // waits until its own databases are fenced.
 func TestRequestIsHeld(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	v := open(t, t.TempDir())
 	began := clock.Now()
 	v.Renew(1, 200*time.Millisecond)

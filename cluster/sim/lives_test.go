@@ -42,6 +42,9 @@ func (c *lifeCounts) add(d lifeCounts) {
 // of the clusters may fail over, undergo "lsnode recover", seed new members from the archive or rotate its
 // token. A restore must yield an unbroken chain of commits, and no failover may lose an acknowledged commit.
 func TestOneArchiveOneLife(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	var total lifeCounts
 	n := schedules(200)

@@ -39,6 +39,9 @@ type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again in
 // archive. One host is recovered, either while the others are down or by mistake while they still run. The
 // others then return together, while the recovered host and the archive fail and come back at random.
 func TestDroppedHostsReturn(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	var total recoveryCounts
 	n := schedules(200)

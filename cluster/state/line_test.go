@@ -158,6 +158,9 @@ func TestNotBegunYet(t *testing.T) {
 // Cut keeps a valid position and discards only diverged ones. The test checks every log of three ascending
 // positions from a sample set, using OnLine to decide which positions are valid.
 func TestCutIsOnLine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	var all []Position
 	for epoch := uint64(1); epoch <= 8; epoch++ {
 		for _, txid := range []uint64{0, 9, 10, 11, 24, 25, 26} {

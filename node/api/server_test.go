@@ -428,6 +428,9 @@ func TestWaitsAreBounded(t *testing.T) {
 
 // The timeout for reading a request must not cancel a request that is waiting for a commit.
 func TestWaitOutlastsTheReadTimeout(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	const timeout = 2 * time.Second // long enough to read a request on a busy machine
 	b := &fakeBackend{wait: func(ctx context.Context, _ string, _ walstream.Position) error {
@@ -449,6 +452,9 @@ func TestWaitOutlastsTheReadTimeout(t *testing.T) {
 }
 
 func TestLargeRequestsAreCutOff(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c, stop := start(t, Config{Backend: &fakeBackend{}})
 	r, err := http.NewRequest("GET", "http://"+c.Address+"/livez", nil)
 	if err != nil {

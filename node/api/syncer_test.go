@@ -37,6 +37,9 @@ func startCountingServer(t *testing.T, h http.Handler) (c *Client, srv *httptest
 
 // A Syncer uses one connection for all syncs, even after a failed sync, and batches concurrent callers.
 func TestSyncer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	var fail error // error that the backend returns for a sync; set only while no sync is running
 	hold := make(chan struct{})
@@ -143,6 +146,9 @@ func TestSyncerWithEarlierVersion(t *testing.T) {
 
 // Sync times out if the node accepts the HTTP Upgrade to the sync protocol and then hangs.
 func TestSyncerOfHungNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c, _, _ := startCountingServer(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {

@@ -103,6 +103,9 @@ func TestRunsWhileWanted(t *testing.T) {
 // Requesting a new epoch restarts the application, even right after a request to stop. The old process exits
 // before the new one starts. In between, Child.Lives reports that no application is running.
 func TestRestartsForAnotherLife(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	b := newFixture(t, 0, "trap 'sleep 0.2; echo down >> $notes; exit 0' TERM; "+loop)
 	first, second := Life{Runs: true}, Life{Runs: true, Epoch: 7}
 	b.c.Want(first)

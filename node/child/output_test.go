@@ -39,6 +39,9 @@ func runScript(t *testing.T, o outputs, script string) {
 
 // The application keeps running if its output is not read, or if the reader has exited.
 func TestOutputWithoutReader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	logger := slog.New(slog.DiscardHandler)
 	r, w, err := os.Pipe()
 	if err != nil {

@@ -14,6 +14,9 @@ import (
 // If a command is given no archive URL as an argument, it uses the --archive destinations. It reads from the
 // readable destination that has the newest state.
 func TestArchiveWithoutURL(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	newer, w := buildArchive(t)
 	older := t.TempDir()
 	st, err := dir.New(older, nil)

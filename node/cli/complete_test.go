@@ -96,6 +96,9 @@ func programDir(t *testing.T) string {
 
 // The bash completion script works in a real bash.
 func TestCompletionInBash(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -141,6 +144,9 @@ func TestCompletionInBash(t *testing.T) {
 
 // The fish completion script works in a real fish, if one is installed.
 func TestCompletionInFish(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	fish, err := exec.LookPath("fish")
 	if err != nil {
 		t.Skip("needs fish")

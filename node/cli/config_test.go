@@ -51,6 +51,9 @@ func TestExpandedConfig(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	// If a case's want field starts with " is valid", "config check" must succeed. Otherwise the field is a
 	// substring of the expected error.
 	for _, tt := range []struct{ name, file, want string }{

@@ -10,6 +10,9 @@ import (
 // Every visible command shows examples in its help, and every example parses as a valid invocation of its
 // command.
 func TestExamples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	paths := map[string]bool{}
 	for _, leaf := range model(t).Leaves(true) {
 		paths[leaf.Path()] = true

@@ -14,6 +14,9 @@ import (
 
 // A restore that receives SIGHUP leaves no temporary files. Under nohup it runs to completion.
 func TestRestoreHangsUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	top := t.TempDir()
 	st, err := dir.New(top, nil)

@@ -72,6 +72,9 @@ func TestHistory(t *testing.T) {
 }
 
 func TestDrill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	status := api.Status{Cluster: "c", Node: "n2", Primary: "n1", Epoch: 2}
 	n := startNode(t, "t", status)
 	n.history = sampleHistory()

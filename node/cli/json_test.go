@@ -43,6 +43,9 @@ func model(t *testing.T) *kong.Application {
 
 // With --json, each command in this test prints exactly one JSON value, with the expected fields.
 func TestResultsAsJSON(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	n := startNode(t, "lsn1-a", tableStatus())
 	n.wait = func(context.Context, string) error { return nil }
 	bookmark := walstream.Position{Epoch: 1, TXID: 2}.Bookmark()

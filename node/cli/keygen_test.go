@@ -15,6 +15,9 @@ import (
 // Reading an encrypted database from an archive requires a matching key. Restoring an unencrypted one with
 // a key succeeds with a warning.
 func TestEncryptedArchiveCommands(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	top := t.TempDir()
 	key, other, path := filepath.Join(top, "key"), filepath.Join(top, "other"), filepath.Join(top, "out.db")
 	made := call(t, nil, nil, "archive", "keygen", "-o", key)

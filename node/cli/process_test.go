@@ -210,6 +210,9 @@ func TestOneNode(t *testing.T) {
 // A node becomes ready even if the reading end of its log pipe is closed. A SIGHUP does not stop it, even
 // though it has no configuration file to reload. It exits cleanly on SIGTERM.
 func TestNodeSurvivesClosedLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")

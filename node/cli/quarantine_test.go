@@ -193,6 +193,9 @@ func TestQuarantineDrop(t *testing.T) {
 // The quarantine commands reject entry IDs such as "../outside". An ID only selects among the listed
 // entries and is never used as a path.
 func TestQuarantineRejectsPathTraversal(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	data, entry := newQuarantineEntry(t)
 	outside := filepath.Join(data, "outside")
 	if err := os.MkdirAll(outside, 0o755); err != nil {

@@ -64,6 +64,9 @@ func TestPrivilegedPort(t *testing.T) {
 // "lsnode setup" ignores none of its flags silently. It copies each flag to the node's configuration, handles
 // the flag itself, or rejects it.
 func TestSetupDropsNoFlag(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	a := &app{settings: new(settings)}
 	parse := func(args ...string) (*cli, *kong.Context) {
 		c := new(cli)

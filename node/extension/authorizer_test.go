@@ -44,6 +44,9 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 // authorizer denies pragmas. The test also checks that the extension does not query the node's role for these
 // writes.
 func TestPragmasForbidden(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	node := &scriptedNode{role: api.RolePrimary}
 	path := filepath.Join(t.TempDir(), "app")
 	startServer(t, node, path)

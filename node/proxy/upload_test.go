@@ -73,6 +73,9 @@ func TestResponseDuringUpload(t *testing.T) {
 
 // If the application rejects an upload and closes the connection, the client gets that response and not a 502.
 func TestRejectedUpload(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newFakeCluster(t, Rules{}, func(*fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, _ *http.Request) {
 			conn, _, err := http.NewResponseController(rw).Hijack()

@@ -82,6 +82,9 @@ func checkRecord(t *testing.T, db, record string) oracle.Found {
 }
 
 func TestWritersAndReaders(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	db, record := bank(t)
 	hold := start(t, "hold", "--db", db)
 	waitFor(t, hold, func(r Report) bool { return r.Count > 0 })
@@ -129,6 +132,9 @@ func TestKilledWriterGoesOn(t *testing.T) {
 // transactions and reverted data. A comparison with the writer's log of commits detects missing, unexpected and
 // altered rows.
 func TestDamageIsSeen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for name, damage := range map[string]string{
 		"money":   "UPDATE account SET balance=balance+1 WHERE id=1",
 		"torn":    "UPDATE last SET seq=seq+1",
@@ -173,6 +179,9 @@ func TestDamageIsSeen(t *testing.T) {
 }
 
 func TestReadonlyIsToldApart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	db, record := bank(t)
 	if _, err := start(t, "bank", "--db", db, "--oracle", record, "--count", "5").Wait(); err != nil {
 		t.Fatal(err)
@@ -216,6 +225,9 @@ func fence(t *testing.T, db string, mark byte) {
 }
 
 func TestProber(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	db, _ := bank(t)
 	notes := filepath.Join(t.TempDir(), "windows")
 	p := start(t, "prober", "--db", db, "--intervals", notes, "--every", "1ms")
@@ -410,6 +422,9 @@ func TestDigest(t *testing.T) {
 }
 
 func TestStampAndWatch(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	db, _ := bank(t)
 	c, err := Open(db, Settings{})
 	if err != nil {

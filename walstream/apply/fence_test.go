@@ -131,6 +131,9 @@ func TestFenceRefusesWrites(t *testing.T) {
 
 // Fence lets an open write transaction finish, waiting for it until the context is done.
 func TestFenceWaitsForWriter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	path := newAppDatabase(t)
 	w := newWriter(t, path)
 	w.try(t, "begin immediate")

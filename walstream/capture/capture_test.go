@@ -32,6 +32,9 @@ func newSeed(t testing.TB) int64 {
 
 // A mixed workload is captured byte for byte under various SQLite settings.
 func TestMixed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, c := range []struct {
 		name   string
 		pragma string

@@ -42,6 +42,9 @@ func TestLoadOutlastsCapture(t *testing.T) {
 
 // Counting the uncaptured commits does not fail while an application repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
 	w.awaitCaptured()

@@ -150,6 +150,9 @@ func runCaptureProcess(path string) error {
 // No commit is lost if the capture process is killed at random moments while the application keeps writing and
 // restarting the WAL. Each new process catches up through either Resume or Rebase.
 func TestKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	path := newDatabase(t)
 	seed := newSeed(t)
 	rnd := rand.New(rand.NewSource(seed))
@@ -211,6 +214,9 @@ func TestKilled(t *testing.T) {
 // Commits made while capture is stopped are shipped later. Resume finds them if the WAL has not restarted
 // meanwhile. Otherwise Rebase finds the changes by comparing pages.
 func TestAway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, c := range []struct {
 		name   string
 		script []string

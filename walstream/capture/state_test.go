@@ -239,6 +239,9 @@ func TestLarge(t *testing.T) {
 
 // A long-running reader does not prevent capture, and the WAL shrinks after the reader finishes.
 func TestForeignReader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	path := newDatabase(t)
 	w := newFixture(t, path)
 	w.start(func(c *capture.Config) { c.CheckpointFrames, c.ForceFrames = 50, 200 })
@@ -357,6 +360,9 @@ func TestNextEpoch(t *testing.T) {
 
 // Many databases can share one Watcher, and each is captured without waiting for a poll.
 func TestManyDatabases(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	watcher, err := filewatch.NewWatcher()
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,9 @@ import (
 // returns an error and ships no later commit. After Ignore is called with the overwritten pages, capture
 // continues, unless the later commit modified such a page. A chmod of the file causes no error.
 func TestOlderCopyPutBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	const other = "insert into log values(1)"
 	for _, file := range []struct {
 		pages  int // number of pages that differ between the database and its older copy
@@ -176,6 +179,9 @@ func TestOlderPageAfterCheckpoint(t *testing.T) {
 
 // A -wal file inflated by one large transaction shrinks again while the application keeps writing.
 func TestLongWALIsCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.Poll = 20 * time.Millisecond })
 	shell(t, w.path, "create table big(v)", "insert into big values(zeroblob(20000000))", "drop table big")

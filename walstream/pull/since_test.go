@@ -316,6 +316,9 @@ func TestBrokenConnectionWithinLargeTransaction(t *testing.T) {
 }
 
 func TestStalledPeersAreDropped(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	r := wiretest.Seeded(t)
 	log := wiretest.NewMemLog("db")
 	for i := walstream.TXID(1); i <= 100; i++ {

@@ -53,6 +53,9 @@ func snapshots(t testing.TB, path string) func(context.Context, string) (*Snapsh
 // copy spans several snapshots. After the writes stop, fetching the pages that differ makes the replica equal
 // to the database.
 func TestSeedFromLiveSQLite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "app.db")
 	app, err := sql.Open("sqlite3", "file:"+path+"?_journal_mode=WAL&_busy_timeout=5000")

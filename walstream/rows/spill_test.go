@@ -21,6 +21,9 @@ func spillEarly(t *testing.T) {
 }
 
 func TestRandomSpilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	spillEarly(t)
 	runRandomHistory(t, *first)
 }
@@ -96,6 +99,9 @@ func liveHeap() int64 {
 // TestMemoryIsBounded checks that a large change is not held in memory. It updates rows whose keys total 20 MB.
 // When the first event is emitted, the live heap must have grown by at most 8 MiB.
 func TestMemoryIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, options := range []string{"", "WITHOUT ROWID"} {
 		w := newFixture(t, 4096)
 		w.must("CREATE TABLE t(k TEXT PRIMARY KEY, v) " + options)

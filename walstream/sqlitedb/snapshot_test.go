@@ -60,6 +60,9 @@ func query(t *testing.T, image []byte, statement string) string {
 
 // A snapshot is unaffected by later commits, checkpoints and WAL restarts.
 func TestSnapshotStays(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, c := range []struct {
 		name   string
 		before string // SQL to run just before the snapshot is taken
@@ -153,6 +156,9 @@ func tearIndex(t *testing.T, db *sqlitedb.DB) {
 
 // Header fails on a torn wal-index, and Recover repairs it.
 func TestRecover(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	path := newDatabase(t)
 	db := open(t, path)
 	shell(t, path, "insert into t values(1,1)")
@@ -174,6 +180,9 @@ func TestRecover(t *testing.T) {
 
 // RecentSnapshot always sees a consistent commit, despite concurrent commits, checkpoints and WAL restarts.
 func TestLookIsWhole(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	path := newDatabase(t, "create table u(v)", "insert into t values(1,0)", "insert into u values(0)")
 	db := open(t, path)
 	stop := make(chan struct{})

@@ -192,6 +192,9 @@ func TestKeysAreRotated(t *testing.T) {
 }
 
 func TestExternalNATSGoneAndBack(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	s := natsServer(t, -1)
 	url := s.ClientURL()
 	port := s.Addr().(*net.TCPAddr).Port

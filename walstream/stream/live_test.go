@@ -130,6 +130,9 @@ func TestLiveMessagesArriveWholeAndInOrder(t *testing.T) {
 }
 
 func TestStalledFollowerDisturbsNobody(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	r := wiretest.Seeded(t)
 	b, err := NewBroker(BrokerConfig{MaxPending: 4 << 20, StallTimeout: 2 * time.Second})
 	if err != nil {

@@ -47,6 +47,9 @@ func write(t *testing.T, path, text string) string {
 // Replacing the NATS credentials file or nkey file takes effect without a restart, even if the new file
 // contains a different key.
 func TestLoginWithFiles(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	accounts := &server.MemAccResolver{}
 	if err := accounts.Store(account, accountJWT); err != nil {
 		t.Fatal(err)

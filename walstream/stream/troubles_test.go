@@ -165,6 +165,9 @@ func (g *passwordAuth) count(name string) int {
 // Publisher and subscriber keep retrying after authentication errors, and recover once the server accepts
 // the password. The NATS client alone would give up after the same error twice.
 func TestPasswordThatBecomesRight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	g := &passwordAuth{}
 	g.set("old")
 	s := natsWith(t, server.Options{CustomClientAuthentication: g})

@@ -79,6 +79,9 @@ func open(t *testing.T, o azure.Options) *azure.Store {
 }
 
 func TestConformance(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for name, fake := range map[string]*azuretest.Server{"Now": azuretest.New(), "Before2026": azuretest.New()} {
 		fake.Old, fake.Page = name != "Now", 1000
 		t.Run(name, func(t *testing.T) {

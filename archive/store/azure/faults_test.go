@@ -54,6 +54,9 @@ func content(t *testing.T, s store.Store, key string) ([]byte, error) {
 // The store retries server errors and throttling, but not errors such as denied access. It returns each error
 // as a single line that wraps the matching error of package store, if there is one.
 func TestErrorClasses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, tt := range []struct {
 		status   int
 		code     string

@@ -203,6 +203,9 @@ func TestFull(t *testing.T) {
 
 // A process killed during Put leaves either a complete object or none.
 func TestKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	if root := os.Getenv("LSNODE_TEST_DIR"); root != "" {
 		s, err := dir.New(root, nil)
 		for err == nil {

@@ -151,6 +151,9 @@ func signedForGoogle(r *http.Request) bool {
 
 // TestCloudStorage runs the conformance suite against the Google Cloud Storage emulation.
 func TestCloudStorage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	storetest.Run(t, func(t *testing.T) (first, second store.Store) {
 		fake := httptest.NewServer(&cloudStorage{objects: map[string]cloudObject{}})
 		t.Cleanup(fake.Close)

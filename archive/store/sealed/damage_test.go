@@ -27,6 +27,9 @@ const segment = "app/0000000000000005/0000/0000000000000001-0000000000000001.ltx
 // Reading an object that was modified, truncated, extended or swapped for another fails with ErrDamaged and
 // never returns wrong content.
 func TestDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	rng := seeded(t)
 	keys, m := newKeys(t), store.NewMemory(nil)
 	s := sealed.New(m, keys)

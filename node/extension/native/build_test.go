@@ -44,6 +44,9 @@ func TestSQLiteHeader(t *testing.T) {
 
 // The compiled library links against no libc, and uses none of glibc's "_chk" or "__isoc" symbols.
 func TestNeedsNoLibrary(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	if _, err := exec.LookPath("readelf"); err != nil {
 		t.Skip("readelf is not installed")
 	}

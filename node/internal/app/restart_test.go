@@ -57,6 +57,9 @@ func (f *restartFixture) restart(timeout time.Duration, interrupted func() error
 func never() error { return nil }
 
 func TestRestartWaitsForHealth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	f := newRestartFixture(t)
 	f.status.Store(http.StatusInternalServerError)
 	result := f.restart(time.Minute, func() error {

@@ -110,6 +110,9 @@ func TestDemoteAfterKill(t *testing.T) {
 }
 
 func TestTimeout(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	const timeout = 3 * time.Second // long enough for a command to start on a busy machine
 	b := newFixture(t, t.TempDir(), timeout, map[Kind]string{
@@ -166,6 +169,9 @@ func alive(pid string) bool {
 }
 
 func TestFailure(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	b := newFixture(t, t.TempDir(), time.Minute, map[Kind]string{Promote: "echo no way >&2; exit 3", Demote: "sleep 60 & exit 0"})
 	b.r.Enqueue(Event{Kind: Promote})

@@ -135,6 +135,9 @@ func (b *fixture) checkRecords(after walstream.Position) {
 // Commits that a Builder has stored read back as the same records that the primary's log has. This is true for
 // small and large transactions and from every position.
 func TestHoldsLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
 	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // sizes that fit inline, in one object, and in several

@@ -24,6 +24,9 @@ import (
 // TestFollow checks that a consumer ends up with the database's rows despite crashes and switching between
 // nodes, and that two nodes produce byte-identical streams.
 func TestFollow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 1))
@@ -209,6 +212,9 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 // The change log restarts from a snapshot of the database, and here the first two snapshots predate that
 // transaction. Restarting from one of them would fail on the same transaction again.
 func TestBeginsOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := &laggingDB{fixture: newFixture(t)}
 	w.Commit(cdctest.Tables, false)
 	f := New(Config{Dir: t.TempDir(), Name: "app", Log: w.Log, Database: w, KeepBytes: 2000, KeepFor: time.Hour})

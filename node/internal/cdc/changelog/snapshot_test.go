@@ -72,6 +72,9 @@ func (c *consumer) expect(w *fixture, begins int) {
 // A reader that is being sent a table in rowid order must not miss rows whose rowids drop in the meantime, as
 // in a table rebuild. The rows keep their values, so no change events report them.
 func TestSnapshotWhileRowsMove(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	rebuild := "BEGIN; CREATE TABLE n(k TEXT PRIMARY KEY, v%s); INSERT INTO n SELECT * FROM s; DROP TABLE s; ALTER TABLE n RENAME TO s; COMMIT"
 	for name, script := range map[string]string{
 		"rebuild":   fmt.Sprintf(rebuild, " NOT NULL"),
@@ -122,6 +125,9 @@ func TestSnapshotAcrossOldEntries(t *testing.T) {
 // In a snapshot of a WITHOUT ROWID table every row has its own event ID, so an interrupted snapshot resumes
 // without repeating rows.
 func TestSnapshotWithoutRowid(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := newFixture(t)
 	w.Commit("CREATE TABLE tag(k TEXT PRIMARY KEY) WITHOUT ROWID;"+series(1200)+"INSERT INTO tag SELECT 'k'||i FROM c", false)
 	f, _ := w.startFeed(t.TempDir())
@@ -185,6 +191,9 @@ func TestRenameAcrossFilter(t *testing.T) {
 // A consumer must end up with the correct rows if tables change while they are being sent again (a backfill).
 // Here tables a and b are updated, dropped, renamed, altered or vacuumed during their backfill.
 func TestBackfill(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, script := range []string{
 		"DELETE FROM a WHERE v IN (2,9); UPDATE b SET v=0; INSERT INTO c VALUES(2)",
 		"DROP TABLE a; DROP TABLE b",
@@ -260,6 +269,9 @@ func TestSlowReaderIsReset(t *testing.T) {
 // Old events are removed from disk even if nothing more is written. A consumer that had already received the
 // removed events can resume without being sent all rows again.
 func TestEventsExpireWhileIdle(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w, dir := newFixture(t), t.TempDir()
 	w.Commit("CREATE TABLE t(v)", false)
 	f, end := w.startFeed(dir)

@@ -17,6 +17,9 @@ import (
 // error responses and nodes that die before saving their offsets. The receiver also compares each resent
 // request with the original; see shop.apply.
 func TestWebhook(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 5))
@@ -179,6 +182,9 @@ func TestGone(t *testing.T) {
 
 // TestRetryAfter checks that the sender honors the Retry-After header.
 func TestRetryAfter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
 	for _, status := range []int{429, 503} {
@@ -211,6 +217,9 @@ func TestRetryAfter(t *testing.T) {
 
 // TestClusterCannotKnow checks that nothing is sent until offsets can be saved in the cluster state.
 func TestClusterCannotKnow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
 	shop := newShop(t, func(http.ResponseWriter) int { return 200 })

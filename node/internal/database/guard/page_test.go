@@ -88,6 +88,9 @@ func TestPageOfDeadWriter(t *testing.T) {
 
 // A reader of the shared memory never sees parts of two different updates, however fast the writer is.
 func TestPageIsReadWhole(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	node, guard := newTestPage(t)
 	const each = 100 // The writer rewrites the table only once in this many updates, so that most updates are fast.
 	stop := make(chan struct{})

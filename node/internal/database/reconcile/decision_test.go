@@ -118,6 +118,9 @@ func logSchedule(t *testing.T, seed uint64, r *rules) {
 // One known limitation is tolerated: a new primary cannot always detect that an operator has replaced its file.
 // If it replicates such a file, the simulation ends early without a violation.
 func TestNoViolation(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	if total := tryMany(t, randomSchedule, 10_000, 3_000_000); total.terms < total.schedules {
 		t.Errorf("there were few terms: %+v", total)
 	}

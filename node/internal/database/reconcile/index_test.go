@@ -60,6 +60,9 @@ func (w *world) closeDisagreeing(n *node) {
 // Once lsnode has locked writers out, no application can commit, even if the WAL was truncated while the
 // wal-index was in use. All other invariants of TestNoViolation also hold.
 func TestWALAndIndexDisagree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	tryMany(t, randomScheduleWithDisagreement, 3_000, 1_000_000)
 }
 

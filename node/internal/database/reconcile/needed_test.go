@@ -51,6 +51,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 // disabled, the simulations must produce more of one undesirable outcome: databases that need an operator to
 // recover, unnecessary quarantined copies, or commits left out of the cluster's history.
 func TestEachRuleHelps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	tried := func(r rules) (total counts) {
 		for seed := range uint64(4000) {
 			total.add(randomSchedule(seed, &r, nil).counts)

@@ -198,6 +198,9 @@ func rowsOf(t *testing.T, path string) map[string]string {
 // restored or counted as a conflict. The test makes random edits to both the quarantined copy and the cluster's
 // database.
 func TestRandomEdits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)

@@ -137,6 +137,9 @@ func (r *slowReader) Write(b []byte) (int, error) {
 
 // Write and Close still return if the destination is a pipe that is never read.
 func TestFullPipe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	r, p, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

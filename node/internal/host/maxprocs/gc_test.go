@@ -12,6 +12,9 @@ import (
 
 // The GC percentage is raised only while a small heap is collected often.
 func TestPaceGC(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
 	ctx, stop := context.WithCancel(t.Context())

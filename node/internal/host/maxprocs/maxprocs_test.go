@@ -32,6 +32,9 @@ func TestLoad(t *testing.T) {
 
 // An idle process drops to one processor and returns to all of them when it gets busy.
 func TestAdapt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	all := runtime.GOMAXPROCS(0)
 	if all == 1 {
 		t.Skip("this machine has one processor")
@@ -85,6 +88,9 @@ func TestCPUTime(t *testing.T) {
 // The late function detects an overloaded scheduler. With one processor and many busy goroutines, it counts
 // more long scheduling delays than maxLate tolerates.
 func TestLate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	defer runtime.SetDefaultGOMAXPROCS()
 	runtime.GOMAXPROCS(1)
 	before := late()

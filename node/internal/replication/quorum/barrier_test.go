@@ -56,6 +56,9 @@ func waitBriefly(b *Barrier, pos walstream.Position, wait time.Duration) ([]stri
 }
 
 func TestBarrierNeedsMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	tests := []struct {
 		name string
 		ids  []string

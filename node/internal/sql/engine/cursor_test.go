@@ -130,6 +130,9 @@ func TestCursor(t *testing.T) {
 // TestLargeCursor checks that a cursor may exceed the response size limit if it only reads, even in a
 // transaction.
 func TestLargeCursor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c := newClient(t)
 	const large = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n WHERE i<20) SELECT zeroblob(1000000) FROM n"
 	if got, streamed := c.cursor(large); len(got) < maxResponse || strings.Count(got, `"row"`) != 40 || !streamed {

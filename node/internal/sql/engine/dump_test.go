@@ -27,6 +27,9 @@ func TestDump(t *testing.T) {
 // A dump whose client has stopped reading releases its snapshot at the time limit. The dump does not count
 // against the limit on concurrent cursors.
 func TestStalledDump(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c := newClient(t)
 	c.want("", "UPDATE t SET at = zeroblob(100000)")
 	task := c.task

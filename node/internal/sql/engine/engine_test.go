@@ -241,6 +241,9 @@ func TestSilentClient(t *testing.T) {
 // TestEndlessStatement checks that a statement that exceeds a time or size limit is aborted and rolled
 // back.
 func TestEndlessStatement(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c := newClient(t)
 	c.task.Time = 100 * time.Millisecond
 	const endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i+1 FROM n) "

@@ -139,6 +139,9 @@ func TestMemoryBudget(t *testing.T) {
 
 // The limits on a response also cover empty results, column names and error messages, not just rows.
 func TestResponseWithoutRows(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	c := newClient(t)
 	c.task.Limits.Memory = 32 << 20
 	if _, err := c.pipeline(make([]hrana.Request, 100_000)...); !errors.Is(err, errTooLong) {
@@ -179,6 +182,9 @@ func (s stalledClient) Write([]byte) (int, error) {
 // A client that stops reading a cursor loses its write lock at the time limit. If it abandons the cursor earlier,
 // its transaction continues.
 func TestStalledCursor(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for _, limit := range []time.Duration{time.Second, time.Hour} {
 		c := newClient(t)
 		other := c.another()

@@ -15,6 +15,9 @@ import (
 // Concurrent clients run transactions that time out, are canceled or are rolled back by SQLite, while pooled
 // connections are dropped. Exactly the acknowledged transactions are stored, and the server leaks nothing.
 func TestConcurrentTransactions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	c := newClient(t)
