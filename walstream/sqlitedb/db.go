@@ -108,6 +108,9 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 // Path returns the path that was opened.
 func (db *DB) Path() string { return db.path }
 
+func (db *DB) walPath() string { return db.realPath + "-wal" }
+func (db *DB) shmPath() string { return db.realPath + "-shm" }
+
 // Files returns the files for a [sqlitefile.Writer]. The DB still owns them.
 func (db *DB) Files() sqlitefile.Files {
 	return sqlitefile.Files{Main: db.Main(), Wal: db.Wal(), Shm: db.Shm(), Index: db.Index(), PageSize: db.PageSize()}

@@ -256,3 +256,45 @@ func TestHoldCheckpoints(t *testing.T) {
 		t.Error("checkpoints are held after recovering")
 	}
 }
+
+// A DB that reuses the descriptors of a closed one looks for its -wal and -shm files at its own path, whatever
+// names the descriptors were opened with.
+func TestReusedDescriptorsAreCheckedByPath(t *testing.T) {
+	for _, renamed := range []bool{false, true} {
+		path := newDatabase(t)
+		db, err := sqlitedb.Open(t.Context(), path, sqlitedb.Options{Shared: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(db.AdmitReaders(), db.Close()); err != nil { // AdmitReaders opens a second descriptor
+			t.Fatal(err)
+		}
+		if renamed {
+			for _, suffix := range []string{"", "-wal", "-shm"} {
+				if err := os.Rename(path+suffix, path+".new"+suffix); err != nil {
+					t.Fatal(err)
+				}
+			}
+			path += ".new"
+		}
+		if db, err = sqlitedb.Open(t.Context(), path, sqlitedb.Options{Shared: true}); err != nil {
+			t.Fatal(err)
+		}
+		defer db.Close()
+		if replaced, err := db.Replaced(); replaced {
+			t.Errorf("renamed %v: the files are in place, but count as replaced: %v", renamed, err)
+		}
+		if err := os.Remove(path + "-shm"); err != nil {
+			t.Fatal(err)
+		}
+		if replaced, _ := db.Replaced(); !replaced {
+			t.Errorf("renamed %v: the removal of the -shm file is not detected", renamed)
+		}
+		if err := db.RemoveWAL(); err != nil {
+			t.Errorf("renamed %v: %v", renamed, err)
+		}
+		if _, err := os.Stat(path + "-wal"); err == nil {
+			t.Errorf("renamed %v: RemoveWAL left the -wal file", renamed)
+		}
+	}
+}

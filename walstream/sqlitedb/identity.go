@@ -48,10 +48,13 @@ func (db *DB) Replaced() (bool, error) {
 	if err != nil {
 		return true, fmt.Errorf("stat database %s: %w", db.path, err)
 	}
-	for _, f := range []*os.File{db.wal, db.shm} {
-		ok, err := sameFile(f.Name(), f)
+	for _, f := range []struct {
+		path string
+		open *os.File
+	}{{db.walPath(), db.wal}, {db.shmPath(), db.shm}} {
+		ok, err := sameFile(f.path, f.open)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return true, fmt.Errorf("stat %s: %w", f.Name(), err)
+			return true, fmt.Errorf("stat %s: %w", f.path, err)
 		}
 		same = same && ok
 	}
@@ -68,7 +71,7 @@ func (db *DB) Mixed() bool {
 	if same, err := sameFile(db.path, db.main); same || err != nil {
 		return false
 	}
-	if same, err := sameFile(db.wal.Name(), db.wal); same && err == nil {
+	if same, err := sameFile(db.walPath(), db.wal); same && err == nil {
 		db.mixed.Store(true)
 	}
 	return db.mixed.Load()
@@ -115,7 +118,7 @@ func (db *DB) RemoveStaleWAL() error {
 	// Record now whether the new database file lies next to the old WAL. Once the WAL is removed, Mixed can no
 	// longer detect that.
 	db.Mixed()
-	err := removeOpen(db.shm)
+	err := removeOpen(db.shmPath(), db.shm)
 	// An empty file at the path means that an application is creating a new database there. Its SQLite library
 	// then deletes the previous database's WAL itself, and fails with an I/O error if we delete the WAL at the
 	// same moment. Wait briefly until the file has content.
@@ -124,7 +127,7 @@ func (db *DB) RemoveStaleWAL() error {
 			break
 		}
 	}
-	return errors.Join(err, removeOpen(db.wal))
+	return errors.Join(err, removeOpen(db.walPath(), db.wal))
 }
 
 // emptyWait is how long RemoveStaleWAL waits for an application to initialize an empty database file.
@@ -132,12 +135,14 @@ const emptyWait = 100 * time.Millisecond
 
 // RemoveWAL unlinks this DB's -wal and -shm files if they are still at their paths, so that the next client
 // sees only the main file.
-func (db *DB) RemoveWAL() error { return errors.Join(removeOpen(db.wal), removeOpen(db.shm)) }
+func (db *DB) RemoveWAL() error {
+	return errors.Join(removeOpen(db.walPath(), db.wal), removeOpen(db.shmPath(), db.shm))
+}
 
-// removeOpen unlinks f, unless its path no longer refers to it.
-func removeOpen(f *os.File) error {
-	if same, err := sameFile(f.Name(), f); !same || err != nil {
+// removeOpen unlinks path, unless it no longer refers to the open file f.
+func removeOpen(path string, f *os.File) error {
+	if same, err := sameFile(path, f); !same || err != nil {
 		return nil //nolint:nilerr // it has no name
 	}
-	return os.Remove(f.Name())
+	return os.Remove(path)
 }

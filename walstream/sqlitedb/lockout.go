@@ -43,7 +43,7 @@ func (db *DB) AtPath() bool {
 }
 
 // RemoveOwnWAL unlinks the -wal that this DB has open, if it is still at its path. The -shm stays.
-func (db *DB) RemoveOwnWAL() error { return removeOpen(db.wal) }
+func (db *DB) RemoveOwnWAL() error { return removeOpen(db.walPath(), db.wal) }
 
 // Lockout keeps SQLite writers away from a file without opening it as a database, so it works whatever the
 // file, its -wal and its -shm contain. To block clients in WAL mode, it makes the wal-index unusable (see
@@ -101,7 +101,7 @@ func (db *DB) createIndex() error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(db.realPath+"-shm", os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, 0o600)
+	f, err := os.OpenFile(db.shmPath(), os.O_RDWR|os.O_CREATE|os.O_EXCL|unix.O_CLOEXEC, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return nil
 	}
@@ -113,7 +113,7 @@ func (db *DB) createIndex() error {
 
 // openIndex opens and maps the -shm file without locking it.
 func (db *DB) openIndex() (err error) {
-	if db.shm, err = db.openFile(db.realPath + "-shm"); err == nil {
+	if db.shm, err = db.openFile(db.shmPath()); err == nil {
 		db.index, err = sqlitefile.MapIndex(db.shm)
 	}
 	return err
@@ -124,7 +124,7 @@ func (l *Lockout) AtPath() bool { return l.files.AtPath() }
 
 // Effective reports whether the lockout applies to a client that opens the path now.
 func (l *Lockout) Effective() bool {
-	same, err := sameFile(l.files.shm.Name(), l.files.shm)
+	same, err := sameFile(l.files.shmPath(), l.files.shm)
 	return same && err == nil && l.AtPath()
 }
 
@@ -174,7 +174,7 @@ func (l *Lockout) convertMarked(pageSize uint32) error {
 
 // RemoveIndex unlinks the -shm file, whose wal-index the lockout made unusable. The next connection rebuilds
 // the index from the WAL; existing connections stay locked out.
-func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shm) }
+func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shmPath(), l.files.shm) }
 
 // Close releases all locks and closes the files. No SQLite connection of a [DB] may be open on them.
 func (l *Lockout) Close() error { return l.files.Close() }
@@ -194,7 +194,7 @@ func CheckIndex(path string, shared bool) error {
 	if _, used, err := sqlitefile.Holder(db.shm, sqlitefile.LockDMS); err != nil || !used {
 		return err
 	}
-	if db.wal, err = db.openFile(db.realPath + "-wal"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if db.wal, err = db.openFile(db.walPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return sqlitefile.CheckWAL(db.wal, db.index)

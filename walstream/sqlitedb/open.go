@@ -120,10 +120,10 @@ func (db *DB) openWAL(c *Conn) (err error) {
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)
 	}
-	if db.wal, err = db.openFile(db.realPath + "-wal"); err != nil {
+	if db.wal, err = db.openFile(db.walPath()); err != nil {
 		return db.refuseAccess(err)
 	}
-	if db.shm, err = db.openFile(db.realPath + "-shm"); err != nil {
+	if db.shm, err = db.openFile(db.shmPath()); err != nil {
 		return db.refuseAccess(err)
 	}
 	ok, err = sqlitefile.TryLock(db.shm, sqlitefile.LockDMS, 1, false)

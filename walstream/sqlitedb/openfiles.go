@@ -31,7 +31,7 @@ func keyOf(st os.FileInfo) (key fileKey, ok bool) {
 }
 
 // openFile opens path. With [Options.Shared], it reuses a descriptor that an earlier DB left open, if there
-// is one.
+// is one. A reused descriptor keeps the name that it was first opened with, so its Name may differ from path.
 func (db *DB) openFile(path string) (*os.File, error) {
 	if st, err := os.Stat(path); err == nil && db.shared {
 		retained.Lock()
