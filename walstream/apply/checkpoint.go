@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
@@ -170,7 +168,7 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 	}
 	// A partial checkpoint does not fsync the database file, so sync the file now. The fsync before a WAL
 	// restart, which blocks Apply, then has less to write.
-	if err := r.syncMain(); err != nil {
+	if err := r.files.SyncMain(); err != nil {
 		return 0, err
 	}
 	return end - min(end, r.files.Index.Backfill()), nil
@@ -215,7 +213,7 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	}
 	// Sync the database file before the restart discards the WAL's frames. Another process may have
 	// checkpointed them without an fsync.
-	if err := r.syncMain(); err != nil {
+	if err := r.files.SyncMain(); err != nil {
 		return false, err
 	}
 	wait, cancel := context.WithTimeout(ctx, r.pauseTimeout())
@@ -245,13 +243,6 @@ func (r *Replica) pauseTimeout() time.Duration {
 		return r.c.MaxPause
 	}
 	return min(max(r.c.MaxPause, time.Since(r.mu.stats.KeptSince)/100), 40*r.c.MaxPause)
-}
-
-func (r *Replica) syncMain() error {
-	if err := unix.Fdatasync(int(r.files.Main.Fd())); err != nil {
-		return fmt.Errorf("sync database: %w", err)
-	}
-	return nil
 }
 
 // copyRemainingLocked waits a limited time for readers of older snapshots to finish. It then syncs the

@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/pagesum"
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
@@ -407,8 +405,8 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := r.c.SyncLog(ctx); err != nil {
 		return fmt.Errorf("record position of %s: sync log: %w", r.c.DB.Path(), err)
 	}
-	if err := unix.Fdatasync(int(r.files.Wal.Fd())); err != nil {
-		return fmt.Errorf("record position of %s: sync WAL: %w", r.c.DB.Path(), err)
+	if err := r.files.SyncWAL(); err != nil {
+		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}
 	// If another database was copied over the replica, do not set the read-only flag in that database's header.
 	// With the flag, the node would mistake the file for a damaged replica and repair it instead of saving it

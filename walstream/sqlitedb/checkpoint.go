@@ -40,9 +40,7 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if db.ckpt.held.Load() {
 		copy = sqlitefile.CheckpointHeld
 	}
-	ran, err = copy(f, limit)
-	db.noteSync(err)
-	return ran, err
+	return copy(f, limit)
 }
 
 // HoldCheckpoints takes the checkpoint lock, so that only this DB can checkpoint. SQLite then skips automatic

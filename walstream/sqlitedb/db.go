@@ -113,7 +113,10 @@ func (db *DB) shmPath() string { return db.realPath + "-shm" }
 
 // Files returns the files for a [sqlitefile.Writer]. The DB still owns them.
 func (db *DB) Files() sqlitefile.Files {
-	return sqlitefile.Files{Main: db.Main(), Wal: db.Wal(), Shm: db.Shm(), Index: db.Index(), PageSize: db.PageSize()}
+	return sqlitefile.Files{
+		Main: db.Main(), Wal: db.Wal(), Shm: db.Shm(), Index: db.Index(), PageSize: db.PageSize(),
+		SyncFailures: syncRecorder{db},
+	}
 }
 
 // PageSize returns the page size in bytes.

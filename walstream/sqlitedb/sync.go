@@ -2,7 +2,6 @@ package sqlitedb
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"sync"
@@ -27,12 +26,12 @@ type syncFailure struct {
 
 // Sync makes all commits durable in the database's own files.
 //
-// If an fsync of the WAL has failed in Sync or in [DB.Checkpoint], some frames may be missing from the disk.
+// If an fsync of the WAL has failed in Sync or through [DB.Files], some frames may be missing from the disk.
 // Sync then keeps failing until the first commit after a WAL restart. The WAL restarts only after a checkpoint
 // has copied all of its frames to the database file, so the old frames no longer matter.
 //
-// If an fsync of the database file has failed in Sync, [DB.SyncMain] or Checkpoint, Sync fails for the life of
-// this DB. The missing data cannot be identified.
+// If an fsync of the database file has failed in Sync, in [DB.SyncMain] or through Files, Sync fails for the
+// life of this DB. The missing data cannot be identified.
 func (db *DB) Sync(ctx context.Context) error {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
@@ -98,12 +97,12 @@ func (db *DB) recordSyncFailureLocked(err error, main bool) {
 	}
 }
 
-// noteSync records err if it is a checkpoint's failed fsync, so that later calls of Sync fail too. The kernel
-// reports such a failure only once per descriptor, and checkpoints use the same descriptors as Sync.
-func (db *DB) noteSync(err error) {
-	if failed, ok := errors.AsType[*sqlitefile.SyncError](err); ok {
-		db.syncFailure.Lock()
-		defer db.syncFailure.Unlock()
-		db.recordSyncFailureLocked(failed.Err, failed.Main)
-	}
+// syncRecorder records the failed fsyncs of code that uses [DB.Files], so that later calls of Sync fail too. The
+// kernel reports such a failure only once per descriptor, and that code uses the same descriptors as Sync.
+type syncRecorder struct{ db *DB }
+
+func (r syncRecorder) Record(failed *sqlitefile.SyncError) {
+	r.db.syncFailure.Lock()
+	defer r.db.syncFailure.Unlock()
+	r.db.recordSyncFailureLocked(failed.Err, failed.Main)
 }

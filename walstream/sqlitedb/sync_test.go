@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
 // After an fsync of the WAL fails, in Sync or in a checkpoint, Sync keeps failing until the WAL has restarted
@@ -43,7 +45,7 @@ func TestSyncFailsOn(t *testing.T) {
 	}
 }
 
-// breakSync makes fsync on f fail by redirecting its descriptor to /dev/null, until repair is called.
+// breakSync makes fsync on f fail by redirecting its descriptor to /dev/zero, until repair is called.
 func breakSync(t *testing.T, f *os.File) (repair func()) {
 	t.Helper()
 	must := func(err error) {
@@ -52,15 +54,43 @@ func breakSync(t *testing.T, f *os.File) (repair func()) {
 			t.Fatal(err)
 		}
 	}
-	null, err := os.Open(os.DevNull)
+	zero, err := os.OpenFile("/dev/zero", os.O_RDWR, 0)
 	must(err)
-	defer null.Close()
+	defer zero.Close()
 	was, err := unix.Dup(int(f.Fd()))
 	must(err)
-	must(unix.Dup3(int(null.Fd()), int(f.Fd()), unix.O_CLOEXEC))
+	must(unix.Dup3(int(zero.Fd()), int(f.Fd()), unix.O_CLOEXEC))
 	return func() {
 		t.Helper()
 		must(unix.Dup3(was, int(f.Fd()), unix.O_CLOEXEC))
 		must(unix.Close(was))
+	}
+}
+
+// A failed fsync by a Writer on the DB's files makes later calls of Sync fail too.
+func TestSyncFailsAfterWriterFailed(t *testing.T) {
+	db := open(t, newDatabase(t))
+	repair := breakSync(t, db.Wal())
+	err := sqlitefile.NewWriter(db.Files()).SyncWAL()
+	repair()
+	if err == nil {
+		t.Fatal("SyncWAL succeeded")
+	}
+	if err := db.Sync(t.Context()); err == nil {
+		t.Error("Sync succeeded after a failed fsync of the WAL")
+	}
+}
+
+// A failed fsync in MarkFile makes later calls of Sync fail too.
+func TestSyncFailsAfterMarkFileFailed(t *testing.T) {
+	db := open(t, newDatabase(t))
+	repair := breakSync(t, db.Main())
+	err := db.MarkFile(t.Context(), sqlitefile.MarkFenced)
+	repair()
+	if err == nil {
+		t.Fatal("MarkFile succeeded")
+	}
+	if err := db.Sync(t.Context()); err == nil {
+		t.Error("Sync succeeded after a failed fsync of the database file")
 	}
 }

@@ -22,7 +22,7 @@ const (
 // AllFrames, passed as the limit of [Checkpoint], means no limit.
 const AllFrames = math.MaxUint32
 
-// SyncError reports that a checkpoint failed to sync a file.
+// SyncError reports a failed fsync of the database file or the WAL.
 type SyncError struct {
 	Main bool // true for the database file, false for the WAL
 	Err  error
@@ -162,8 +162,8 @@ func (c *checkpointer) run() error {
 		return err
 	}
 	c.Index.setWord(wordAttempted, c.to)
-	if err := unix.Fdatasync(int(c.Wal.Fd())); err != nil {
-		return &SyncError{Err: err}
+	if err := c.SyncWAL(); err != nil {
+		return err
 	}
 	size, err := c.reserve()
 	if err != nil {
@@ -184,8 +184,8 @@ func (c *checkpointer) run() error {
 				return err
 			}
 		}
-		if err := unix.Fdatasync(int(c.Main.Fd())); err != nil {
-			return &SyncError{Main: true, Err: err}
+		if err := c.SyncMain(); err != nil {
+			return err
 		}
 	}
 	c.Index.setWord(wordBackfill, c.to)

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"runtime"
-
-	"golang.org/x/sys/unix"
 )
 
 // CurrentMark returns the write version (byte 18 of page 1) as of the latest commit. A value above [MarkWAL],
@@ -58,7 +56,7 @@ func MarkFile(f Files, mark byte) error {
 		c := checkpointer{Files: f}
 		err = c.writeStamped(func() error {
 			_, err := f.Main.WriteAt(page1, 0)
-			return errors.Join(err, unix.Fdatasync(int(f.Main.Fd())))
+			return errors.Join(err, f.SyncMain())
 		})
 	}
 	if err != nil {

@@ -37,6 +37,27 @@ type Files struct {
 	// Stamp, if not nil, points to the last known change time and size of Main. Checkpoints and MarkFile
 	// update it after their own writes, so that the caller can detect writes by other processes.
 	Stamp *Stamp
+	// SyncFailures, if not nil, is notified of every failed fsync of Main or Wal by this package. Linux reports
+	// such a failure only once per descriptor, so a later fsync by the owner of the files would succeed.
+	SyncFailures interface{ Record(*SyncError) }
+}
+
+// SyncWAL fsyncs the -wal file. Its error is a [*SyncError].
+func (f Files) SyncWAL() error { return f.sync(f.Wal) }
+
+// SyncMain fsyncs the database file. Its error is a [*SyncError].
+func (f Files) SyncMain() error { return f.sync(f.Main) }
+
+func (f Files) sync(file *os.File) error {
+	err := unix.Fdatasync(int(file.Fd()))
+	if err == nil {
+		return nil
+	}
+	failed := &SyncError{Main: file == f.Main, Err: err}
+	if f.SyncFailures != nil {
+		f.SyncFailures.Record(failed)
+	}
+	return failed
 }
 
 // Writer appends transactions to a WAL in the same order as SQLite's own writer: frames, then the hash
@@ -284,12 +305,7 @@ func (w *Writer) Abort() error {
 }
 
 // SyncWAL makes all committed transactions durable.
-func (w *Writer) SyncWAL() error {
-	if err := unix.Fdatasync(int(w.f.Wal.Fd())); err != nil {
-		return fmt.Errorf("sync WAL: %w", err)
-	}
-	return nil
-}
+func (w *Writer) SyncWAL() error { return w.f.SyncWAL() }
 
 // Release aborts any uncommitted transaction and releases the write lock.
 func (w *Writer) Release() error {
