@@ -3,6 +3,7 @@ package livecopy
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -313,4 +314,18 @@ func TestFollowReplaced(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 	follow(t, path, w.places()...).waitForNewest(w)
+}
+
+// A second process that is refused during the initial download leaves the first one's state directory intact.
+func TestRefusedBeforeReplicaExists(t *testing.T) {
+	path, log := filepath.Join(t.TempDir(), "copy.db"), slog.New(slog.DiscardHandler)
+	first, err := openLive(t.Context(), path, log)
+	must(t, err)
+	defer func() { must(t, first.close(t.Context())) }()
+	if _, err := openLive(t.Context(), path, log); !errors.Is(err, ErrFollowed) {
+		t.Fatalf("second open: %v, want ErrFollowed", err)
+	}
+	if _, err := os.Stat(first.file("lock")); err != nil {
+		t.Errorf("the first process lost its lock file: %v", err)
+	}
 }

@@ -80,14 +80,17 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 	if err := os.Mkdir(l.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	if l.lock, err = os.OpenFile(l.file("lock"), os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+	lock, err := os.OpenFile(l.file("lock"), os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
 		return nil, err
 	}
-	if locked, err := durable.Flock(l.lock, false); err == nil && !locked {
-		return nil, ErrFollowed
+	if locked, err := durable.Flock(lock, false); err == nil && !locked {
+		return nil, errors.Join(ErrFollowed, lock.Close())
 	} else if err != nil && !errors.Is(err, errors.ErrUnsupported) {
-		return nil, err
+		return nil, errors.Join(err, lock.Close())
 	}
+	// Set l.lock only now: if it is set, close may remove the state directory.
+	l.lock = lock
 	if err := errors.Join(l.removeFetched(), apply.RemoveLeftovers(path)); err != nil {
 		return nil, err
 	}
