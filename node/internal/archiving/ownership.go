@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/lsnode/lsnode/archive/owner"
@@ -157,7 +158,7 @@ func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, er
 		}
 		id = identity.NewID()
 	}
-	return id, p.writeAll(func(at readableDestination) error {
+	return id, p.writeAll(p.readable, func(at readableDestination) error {
 		switch {
 		case p.owns(at):
 			return nil
@@ -183,23 +184,19 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 
 // Renew records, in the destinations that the cluster owns, that the restored cluster uses epochs above floor.
 // Nodes that were running before the restore started in a lower epoch, so they can no longer write to those
-// destinations.
+// destinations. Renew fails unless it updates at least one of them.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
-	return p.writeAll(func(at readableDestination) error {
-		if !p.owns(at) {
-			return nil
-		}
-		return at.owner.Renew(ctx, at.store, floor)
-	})
+	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
+	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
 }
 
-// writeAll calls the write function for each destination that [FindOwnership] could read and that still
-// responds. It tolerates failures as long as one call succeeds. However, it fails if another process has
+// writeAll calls the write function for each of the given destinations that still responds.
+// It tolerates failures as long as one call succeeds. However, it fails if another process has
 // claimed or changed a destination in the meantime. That process may be bootstrapping too, and two clusters
 // must not start from one archive.
-func (p *Ownership) writeAll(write func(readableDestination) error) error {
+func (p *Ownership) writeAll(dests []readableDestination, write func(readableDestination) error) error {
 	var errs []error
-	for _, at := range p.readable {
+	for _, at := range dests {
 		if p.isSilent(at) {
 			errs = append(errs, fmt.Errorf("%s: %w", at.store.URL(), restore.ErrNoResponse))
 			continue
@@ -212,7 +209,7 @@ func (p *Ownership) writeAll(write func(readableDestination) error) error {
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) == len(p.readable) {
+	if len(errs) == len(dests) {
 		return errors.Join(errs...)
 	}
 	for _, err := range errs {

@@ -2,6 +2,7 @@ package archiving
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strings"
 	"testing"
@@ -82,4 +83,19 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 			t.Errorf("waited %s and logged:\n%s", waited, &log)
 		}
 	})
+}
+
+// Renew fails if it records the epoch floor nowhere. A newly added destination does not count as a success.
+func TestRenewNeedsOneWrite(t *testing.T) {
+	key := []byte(strings.Repeat("k", 32))
+	stores := map[string]*store.Memory{"owned": store.NewMemory(nil), "new": store.NewMemory(nil)}
+	dbtest.Must(t, owner.Claim(t.Context(), stores["owned"], "cluster", key))
+	p, err := FindOwnership(t.Context(), OwnershipOptions{URLs: []string{"owned", "new"}, Key: key,
+		Open:   func(_ context.Context, url string) (store.Store, error) { return namedStore{stores[url], url}, nil },
+		Logger: slog.New(slog.DiscardHandler)})
+	dbtest.Must(t, err)
+	stores["owned"].Inject(store.Fault{Err: store.ErrDenied})
+	if err := p.Renew(t.Context(), 100); !errors.Is(err, store.ErrDenied) {
+		t.Errorf("Renew returned %v, want the error of the owned destination", err)
+	}
 }
