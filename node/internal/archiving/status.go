@@ -54,13 +54,15 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 // destination is reported as failing.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
+	// Read the list once, because CombineStatus needs the same databases for every destination.
+	databases := a.Databases.All()
 	for i, s := range a.destinations {
 		v := received.forDestination(s.url, len(a.destinations), a.Cluster.State().Primary, now)
 		if primary {
 			v = verdict{State: api.ArchiveFailing, Reason: "the primary could not start archiving; see its log for the cause"}
 		}
 		place := api.ArchivePlace{URL: s.url, State: v.State, Reason: v.Reason}
-		for _, d := range a.Databases.All() {
+		for _, d := range databases {
 			db, state := reportedDatabaseStatus(d, a.report(reports, d.Name, i), a.Policy(), a.startedAt, now)
 			db.Error = cmp.Or(v.Errors[d.Name], db.Error)
 			AddDatabaseStatus(&place, db, state)
