@@ -14,7 +14,7 @@ import (
 // folder records whether and how the objects in an epoch's directory are encrypted. This is derived from
 // the directory's manifest (epoch.json). A folder is immutable.
 type folder struct {
-	manifest *header // The manifest's age header; nil if the directory is not encrypted or the header is unreadable.
+	manifest *header // The manifest's age header; nil if the directory is not encrypted.
 }
 
 // manifestOf returns the key of the manifest (epoch.json) in the epoch directory that contains key. It returns
@@ -32,8 +32,9 @@ func manifestOf(key string) string {
 }
 
 // folderOf returns the encryption state of the epoch directory that contains key. It returns nil if key is
-// outside any epoch directory. It also returns nil if the directory's manifest does not exist and is not
-// cached.
+// outside any epoch directory. It also returns nil if the directory's manifest is not cached and is
+// missing, is empty or has a truncated age header. Such a manifest does not show whether the directory is
+// encrypted, so callers must inspect each object.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {
@@ -46,14 +47,14 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 		return f, nil
 	}
 	o, _, err := s.fetchHeader(ctx, manifest)
-	if errors.Is(err, store.ErrNotFound) {
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrDamaged) || err == nil && o.empty {
 		return nil, nil
 	}
-	if err != nil && !errors.Is(err, store.ErrDamaged) {
+	if err != nil {
 		return nil, err
 	}
 	var h *header
-	if err == nil && o.raw != nil {
+	if o.raw != nil {
 		// Keep the manifest's age header even if it cannot be decrypted. Its length is enough to compute the
 		// plaintext sizes of the directory's objects. A later Get of the manifest reports the decryption error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
@@ -64,7 +65,7 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 }
 
 // cacheFolder caches h as the age header of an epoch directory's manifest (epoch.json), and returns the
-// directory's encryption state. A nil h means that the manifest has no readable age header, so the directory
+// directory's encryption state. A nil h means that the manifest has no age header, so the directory
 // counts as unencrypted. However, a directory that is already cached as encrypted stays so.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()

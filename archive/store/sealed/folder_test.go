@@ -68,3 +68,37 @@ func TestKeyAddedLater(t *testing.T) {
 		t.Errorf("with both: %q, %v", got, err)
 	}
 }
+
+// A truncated manifest does not make its directory count as unencrypted. Reads return no ciphertext, and the
+// manifest is encrypted again when it is repaired.
+func TestTruncatedManifest(t *testing.T) {
+	for _, size := range []int{0, 40} {
+		keys, m := newKeys(t), store.NewMemory(nil)
+		s := sealed.New(m, keys)
+		put(t, s, manifest, []byte("{}"), nil)
+		put(t, s, segment, []byte("content"), nil)
+		raw, _, err := read(t, m, manifest, 0, -1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Corrupt(manifest, raw[:size])
+
+		s = sealed.New(m, keys)
+		if got, _, _ := read(t, s, manifest, 0, -1); len(got) > 0 {
+			t.Errorf("%d bytes left: read manifest %q", size, got)
+		}
+		if got, _, err := read(t, s, segment, 0, -1); err != nil || string(got) != "content" {
+			t.Errorf("%d bytes left: read segment %.30q, %v", size, got, err)
+		}
+		o, err := s.Stat(t.Context(), manifest)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Replace(t.Context(), manifest, o.Version, []byte("{}"), nil); err != nil {
+			t.Fatal(err)
+		}
+		if current, err := s.Current(t.Context(), manifest); !current || err != nil {
+			t.Errorf("%d bytes left: the repaired manifest is not encrypted: %v", size, err)
+		}
+	}
+}

@@ -22,6 +22,7 @@ const maxObjects = 1000
 type object struct {
 	raw     []byte // encoded header; nil if the object is not encrypted
 	nonce   []byte
+	empty   bool // the stored object has no bytes
 	version string
 	header  *header // decrypted header; nil if the object is not encrypted
 	payload payload
@@ -32,7 +33,7 @@ type object struct {
 func readPrefix(r *bufio.Reader, o store.Object) (*object, error) {
 	raw, err := readHeader(r)
 	if err != nil || raw == nil {
-		return &object{version: o.Version}, err
+		return &object{version: o.Version, empty: o.Size == 0}, err
 	}
 	nonce := make([]byte, nonceSize)
 	if _, err := io.ReadFull(r, nonce); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
@@ -151,7 +152,7 @@ func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err
 	}
-	if key == manifestOf(key) {
+	if key == manifestOf(key) && !o.empty {
 		s.cacheFolder(key, o.header)
 	}
 	if o.header == nil {

@@ -147,10 +147,14 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	}
 	var own *header
 	if f == nil {
-		var start *object
-		if start, o, err = s.fetchHeader(ctx, key); err != nil {
+		start, attrs, err := s.fetchHeader(ctx, key)
+		if errors.Is(err, store.ErrDamaged) && key == manifestOf(key) {
+			return o, nil // The caller needs the version to replace the damaged manifest.
+		}
+		if err != nil {
 			return store.Object{}, fmt.Errorf("stat %s: %w", key, err)
 		}
+		o = attrs
 		if own, err = s.unlock(start, key, nil); err != nil {
 			return store.Object{}, fmt.Errorf("stat %s: %w", key, err)
 		}
