@@ -175,7 +175,7 @@ func (o *restoreTail) source(ctx context.Context, st store.Store, id, db string)
 	if err = errors.Join(err, body.Close()); err != nil {
 		return nil, err
 	}
-	plain, err := archivevoter.Open(s.Key, associatedData(id, db), o.Sealed, maxRegister)
+	plain, err := archivevoter.Open(s.Key, associatedData(id, db), o.Sealed, maxRestoreTail)
 	if err != nil {
 		return nil, err
 	}

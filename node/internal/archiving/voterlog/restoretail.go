@@ -26,6 +26,10 @@ type restoreTail struct {
 	Sealed []byte `json:"sealed"`
 }
 
+// maxRestoreTail limits the decompressed size of [restoreTail.Sealed]. The list grows for as long as archiving
+// stalls, so the limit equals the one for the archive voter's entire state.
+const maxRestoreTail = 256 << 20
+
 // deriveRestoreKey returns the key with which a restore decrypts unarchived commits. The result does not reveal
 // voterKey, the cluster's secret from which it is derived.
 func deriveRestoreKey(voterKey []byte) []byte {
