@@ -122,11 +122,18 @@ func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Pos
 		if err != nil {
 			return m, err
 		}
-		folder, err := database.Folder(ctx, slices.Max(epochs))
-		if err != nil {
-			return m, err
+		for _, epoch := range slices.Backward(epochs) {
+			folder, err := database.Folder(ctx, epoch)
+			// Some stores still list a directory that has become empty. A restore skips it too.
+			if errors.Is(err, restore.ErrMissing) {
+				continue
+			}
+			if err != nil {
+				return m, err
+			}
+			return folder.Manifest, nil
 		}
-		return folder.Manifest, nil
+		return m, fmt.Errorf("%w: no epoch directory of %s has a manifest", restore.ErrMissing, source.Database)
 	}
 	m = layout.Epoch{Version: layout.Version, Database: source.Database, Epoch: firstPosition(source.Tail).Epoch}
 	for r, err := range source.records(ctx) {

@@ -3,6 +3,7 @@ package voterlog
 import (
 	"bytes"
 	"context"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -213,4 +214,28 @@ func newKeys(t *testing.T) *sealed.Keys {
 		t.Fatal(err)
 	}
 	return keys
+}
+
+// emptyDirStore also lists an empty epoch directory, as MinIO does after the directory's objects were deleted.
+type emptyDirStore struct{ store.Store }
+
+func (s emptyDirStore) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
+	return func(yield func(store.Object, error) bool) {
+		for o, err := range s.Store.List(ctx, prefix, after, delimited) {
+			if !yield(o, err) {
+				return
+			}
+		}
+		if prefix == "app/" && delimited {
+			yield(store.Object{Key: "app/0000000000000009/"}, nil)
+		}
+	}
+}
+
+// A restore includes the unarchived commits even if the newest epoch directory is empty.
+func TestEmptyNewestDirectory(t *testing.T) {
+	l := newLonePrimary(t, nil)
+	l.commit(5)
+	l.archive = emptyDirStore{l.archive}
+	l.checkRestore(5, restore.Target{})
 }
