@@ -9,7 +9,7 @@ const azureCredentialsHint = "set AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY or
 	"set AZURE_STORAGE_CONNECTION_STRING, or use a Microsoft Entra ID identity"
 
 func parseAzure(u *url.URL) (Location, error) {
-	l, err := parseBucket(u, "container")
+	l, err := parseBucket(u, "container", azureCredentialsHint)
 	if err != nil {
 		return Location{}, err
 	}

@@ -102,7 +102,7 @@ func parseFile(u *url.URL) (Location, error) {
 }
 
 func parseS3(u *url.URL) (Location, error) {
-	l, err := parseBucket(u, "bucket")
+	l, err := parseBucket(u, "bucket", awsCredentialsHint)
 	if err != nil {
 		return Location{}, err
 	}
@@ -124,11 +124,16 @@ func parseS3(u *url.URL) (Location, error) {
 	return l, nil
 }
 
-// parseBucket parses the bucket and prefix of u. Error messages call the bucket by the given noun.
-func parseBucket(u *url.URL, noun string) (Location, error) {
+// parseBucket parses the bucket and prefix of u. Error messages call the bucket by the given noun. The hint
+// explains how to pass credentials.
+func parseBucket(u *url.URL, noun, hint string) (Location, error) {
 	l := Location{Scheme: u.Scheme, Bucket: u.Host, Path: strings.Trim(u.Path, "/")}
 	if l.Bucket == "" || u.Opaque != "" {
 		return Location{}, urlError("the %s is missing; use %s://%s/prefix", noun, u.Scheme, noun)
+	}
+	// If the secret in KEY:SECRET@BUCKET contains a slash, the rest of the secret is parsed as the path.
+	if strings.Contains(l.Path, "@") {
+		return Location{}, urlError("the prefix must not contain @, and credentials in the URL would be exposed; %s", hint)
 	}
 	if l.Path != "" && store.CheckKey(l.Path) != nil {
 		return Location{}, urlError("prefix %q must contain only letters, "+
