@@ -439,3 +439,14 @@ func TestRestoreWithoutRoom(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+// An archive is not a Litestream replica, even if a database is named like one of Litestream's directories.
+func TestDatabaseNamedLikeReplicaLevel(t *testing.T) {
+	for _, name := range []string{"ltx", "0001"} {
+		st := store.NewMemory(nil)
+		archivetest.Build(t, st, name, "epoch 1\nsnapshot 1")
+		if ok, err := restore.IsReplica(t.Context(), st); ok || err != nil {
+			t.Errorf("database %s: IsReplica returned %t, %v", name, ok, err)
+		}
+	}
+}

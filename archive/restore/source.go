@@ -48,10 +48,19 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 }
 
 // IsReplica reports whether st looks like a Litestream v0.5 replica of one database. It checks only for a
-// top-level directory named like Litestream's, such as "0000/" or "ltx/".
+// top-level directory named like Litestream's, such as "0000/" or "ltx/". Those are also valid database names,
+// so a directory that contains epoch folders does not count.
 func IsReplica(ctx context.Context, st store.Store) (bool, error) {
 	levels, err := replicaLevels(ctx, st)
-	return len(levels) > 0, err
+	if err != nil {
+		return false, err
+	}
+	for _, level := range levels {
+		if epochs, err := NewSource(st, strings.TrimSuffix(level, "/")).Epochs(ctx); err != nil || len(epochs) == 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // replicaLevels returns the key prefixes that hold the objects of a Litestream replica.
