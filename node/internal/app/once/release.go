@@ -59,9 +59,14 @@ func Digest(command []string) string {
 
 // ReleaseOf computes a release ID by hashing the command, the files and directories that its arguments name,
 // the additional paths given, and the migration directories under dir. It ignores SQLite databases and their
-// journal files. It also ignores a path that names dir itself or "/", and does not follow symbolic links to
-// directories.
+// journal files, and command arguments that name dir itself or "/".
+//
+// Each of these directories may be a symbolic link, and so may dir. Other links to directories are not followed.
 func ReleaseOf(dir string, command, more []string) (Release, error) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return Release{}, fmt.Errorf("compute the release ID: %w; identify the release with --id", err)
+	}
 	r := hasher{sum: sha256.New(), visited: map[string]bool{}}
 	fmt.Fprintln(r.sum, Digest(command))
 	for _, path := range more {
@@ -75,8 +80,9 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 		return Release{}, fmt.Errorf("search for migrations in %s: %w; identify the release with --id", dir, err)
 	}
 	seen := map[string]bool{}
-	for _, path := range append(paths, found...) {
-		if path = resolvePath(dir, path); seen[path] || path == filepath.Clean(dir) || path == "/" {
+	for i, path := range append(paths, found...) {
+		path, _ = followDirLink(resolvePath(dir, path))
+		if seen[path] || i < len(command) && (path == dir || path == "/") {
 			continue
 		}
 		seen[path] = true
@@ -95,7 +101,10 @@ var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
-		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !r.visited[path] {
+		// A file that was hashed through a link to its directory is recorded under the link's target.
+		parent, _ := filepath.EvalSymlinks(filepath.Dir(path))
+		hashed := r.visited[path] || r.visited[filepath.Join(parent, filepath.Base(path))]
+		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !hashed {
 			return name
 		}
 	}
@@ -109,6 +118,22 @@ func resolvePath(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
+// followDirLink returns the target of path and true if path is a symbolic link to a directory. Otherwise it
+// returns path and false. [filepath.WalkDir] does not follow such a link, even at its root.
+func followDirLink(path string) (string, bool) {
+	if st, err := os.Lstat(path); err != nil || st.Mode()&fs.ModeSymlink == 0 {
+		return path, false
+	}
+	target, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return path, false
+	}
+	if st, err := os.Stat(target); err != nil || !st.IsDir() {
+		return path, false
+	}
+	return target, true
+}
+
 // findMigrations returns the directories under dir whose names are in migrationDirs. It does not search
 // hidden directories or skippedDirs.
 func findMigrations(dir string) (found []string, err error) {
@@ -116,6 +141,11 @@ func findMigrations(dir string) (found []string, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if seen++; seen > 10*maxFiles {
 			return errors.New("too many files")
+		}
+		if err == nil && slices.Contains(migrationDirs, d.Name()) {
+			if target, linked := followDirLink(path); linked {
+				found = append(found, target)
+			}
 		}
 		if err != nil || !d.IsDir() || path == dir {
 			// Only subdirectories can be migration directories. Ignore read errors, because the user's command

@@ -1,6 +1,7 @@
 package once
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -74,5 +75,45 @@ func TestReleaseReportsUnhashedScript(t *testing.T) {
 		if r, err := ReleaseOf(dir, c.command, c.files); err != nil || r.Unhashed != c.want {
 			t.Errorf("%q with --files %q: %+v, %v", c.command, c.files, r, err)
 		}
+	}
+}
+
+// A changed migration changes the release ID, also if it is reached through a symbolic link or "--files .".
+func TestReleaseCoversLinkedDirectories(t *testing.T) {
+	for _, c := range []struct {
+		name, dir, link, target, file string
+		command, files                []string
+		ignored                       bool
+	}{
+		{name: "working directory", dir: "current", link: "current", target: "v1", file: "v1/migrations/1"},
+		{name: "parent", dir: "current", link: "current", target: "v1/app", file: "v1/m.sql", command: []string{"../m.sql"}},
+		{name: "migrations", dir: "v1", link: "v1/migrations", target: "shared", file: "shared/1"},
+		{name: "argument", dir: "v1", link: "v1/sql", target: "shared", file: "shared/1", command: []string{"sql"}},
+		{name: "--files", dir: "v1", link: "v1/sql", target: "shared", file: "shared/1", files: []string{"sql"}},
+		{name: "--files .", dir: "v1", link: "current", target: "v1", file: "v1/1", command: []string{"."}, files: []string{"."}},
+		{name: "argument names the working directory", dir: "current", link: "current", target: "v1", file: "v1/1",
+			command: []string{".", "../current"}, ignored: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			root := t.TempDir()
+			at := func(name string) string { return filepath.Join(root, name) }
+			if err := errors.Join(os.MkdirAll(at("v1/app"), 0o755), os.MkdirAll(filepath.Dir(at(c.file)), 0o755),
+				os.Symlink(at(c.target), at(c.link))); err != nil {
+				t.Fatal(err)
+			}
+			idWith := func(text string) string {
+				if err := os.WriteFile(at(c.file), []byte(text), 0o644); err != nil {
+					t.Fatal(err)
+				}
+				r, err := ReleaseOf(at(c.dir), c.command, c.files)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return r.ID
+			}
+			if before, after := idWith("create"), idWith("alter"); (before == after) != c.ignored {
+				t.Errorf("release %s before the change and %s after it", before, after)
+			}
+		})
 	}
 }
