@@ -16,8 +16,8 @@
 //
 // Invariants:
 //
-//   - A write is delivered to an application at most once, except that net/http may resend an upload that it
-//     considers idempotent. If a request may have been delivered but got no response, the client receives 502.
+//   - A write is delivered to an application at most once. If a request may have been delivered but got no
+//     response, the client receives 502.
 //   - A request from another node's proxy is handled locally or refused, never forwarded again. A request that
 //     already carries this proxy's Lsnode-Via value is a loop and receives 508.
 //   - If a node stops being primary before it has read a write's commits from the WAL, the client receives 502

@@ -111,3 +111,29 @@ func TestContentTypeIsNotGuessed(t *testing.T) {
 		}
 	}
 }
+
+// An upload is not sent again when a reused connection breaks, even if it has an idempotency key. The
+// application may ignore the key.
+func TestUploadWithIdempotencyKeyIsSentOnce(t *testing.T) {
+	for _, key := range []string{"Idempotency-Key", "X-Idempotency-Key"} {
+		w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
+			return func(rw http.ResponseWriter, r *http.Request) {
+				_, _ = io.Copy(io.Discard, r.Body)
+				if r.Header.Get(key) != "k" {
+					t.Errorf("the application did not receive %s: %v", key, r.Header)
+				}
+				if n.requests() == 2 {
+					panic(http.ErrAbortHandler)
+				}
+			}
+		})
+		for _, code := range []int{http.StatusOK, http.StatusBadGateway} {
+			conn, in := startPost(t, w.node("n1"), key+": k\r\nTransfer-Encoding: chunked")
+			fmt.Fprint(conn, "3\r\nabc\r\n0\r\n\r\n")
+			wantStatus(t, in, code)
+		}
+		if got := w.node("n1").requests(); got != 2 {
+			t.Errorf("%s: the application received %d requests, want 2", key, got)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
+	"strings"
 	"time"
 )
 
@@ -64,6 +65,9 @@ func (u *upstream) CloseIdleConnections() {
 func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 	ctx, a := r.Context(), attemptOf(r.Context())
 	if needsDuplex(r) {
+		if !safe(r.Method) {
+			hideIdempotencyKeys(r.Header)
+		}
 		trace := &httptrace.ClientTrace{WroteHeaders: func() { a.sent.Store(true) }}
 		return u.duplex.RoundTrip(r.WithContext(httptrace.WithClientTrace(ctx, trace)))
 	}
@@ -96,6 +100,19 @@ func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 		// The server may have closed the idle connection just as the request was sent.
 		if err == nil || !reused || !safe(r.Method) || c.limited.N != maxResponseHeader || ctx.Err() != nil {
 			return resp, err
+		}
+	}
+}
+
+// hideIdempotencyKeys keeps an [http.Transport] from resending a write when a reused connection breaks. The
+// Transport does that if the request has an idempotency key, but the application may ignore the key. The
+// Transport recognizes only the canonical header names, so lowercase names hide the keys from it. The server
+// still receives them, and HTTP header names are case-insensitive.
+func hideIdempotencyKeys(h http.Header) {
+	for _, name := range []string{"Idempotency-Key", "X-Idempotency-Key"} {
+		if values, ok := h[name]; ok {
+			delete(h, name)
+			h[strings.ToLower(name)] = values
 		}
 	}
 }
