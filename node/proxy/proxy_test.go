@@ -325,3 +325,13 @@ func TestSettle(t *testing.T) {
 	w.elect("")
 	w.client().do("n1", "POST", "/", "").want(t, 503, "It is safe to retry")
 }
+
+// If the primary cannot determine which commits a read has seen, the client's next read goes to the primary too.
+func TestReadWithUnknownPositionDoesNotGoBack(t *testing.T) {
+	w := newFakeCluster(t, Rules{}, counter)
+	w.failing = errors.New("disk full")
+	w.node("n1").set(5)
+	c := w.client()
+	c.do("n1", "GET", "/", "").want(t, 200, "n1 reads 5")
+	c.do("n2", "GET", "/", "").want(t, 200, "n1 reads 5")
+}

@@ -77,7 +77,7 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	// Do not set the Lsnode-Seen cookie on a response that shared caches may store.
 	shared := strings.Contains(resp.Header.Get("Cache-Control"), "public") ||
 		strings.Contains(resp.Header.Get("Cache-Control"), "s-maxage")
-	if t.class != write && (renew || marks.aheadOf(t.marks)) && !shared {
+	if t.class != write && (renew || marks.Unknown || marks.aheadOf(t.marks)) && !shared {
 		resp.Header.Add("Set-Cookie", cookie(CookieSeen, text).String())
 	}
 }
