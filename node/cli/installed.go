@@ -26,8 +26,9 @@ var packagePaths = installation{config: "/etc/lsnode/lsnode.yml", environment: "
 	dataDir: "/var/lib/lsnode"}
 
 // installedSetting returns the values of one key in the configuration file of the node that is installed on
-// this host. It returns nil if the file lacks the key or cannot be read. It does not evaluate the other keys,
-// because their values may refer to environment variables that only the systemd service has.
+// this host. It returns nil if the file cannot be read or lacks the key, or if the value is invalid or refers to
+// an unset environment variable. It does not evaluate the other keys, because their values may refer to
+// environment variables that only the systemd service has.
 func (a *app) installedSetting(key string) []string {
 	if a.installed.config == "" {
 		return nil
@@ -42,9 +43,10 @@ func (a *app) installedSetting(key string) []string {
 	}
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		if root.Content[i].Value == key {
-			// The error is ignored. An invalid list then yields no values. In a single value, a ${NAME} that
-			// cannot be expanded becomes empty text.
-			v, _ := parseValue(root.Content[i+1], append(a.installedEnvironment(), a.settings.environ...))
+			v, err := parseValue(root.Content[i+1], append(a.installedEnvironment(), a.settings.environ...))
+			if err != nil {
+				return nil
+			}
 			return v.values
 		}
 	}

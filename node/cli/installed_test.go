@@ -95,3 +95,15 @@ func TestCommandsFindInstalledArchive(t *testing.T) {
 		}
 	}
 }
+
+// A setting that refers to an unset environment variable counts as absent. Its partly expanded text would name
+// another directory or archive.
+func TestInstalledSettingWithUnsetVariable(t *testing.T) {
+	config := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: ${BASE}/data\narchive: s3://bucket/${PREFIX}\n")
+	a := &app{settings: &settings{}, installed: installation{config: config}}
+	for _, key := range []string{"data-dir", "archive"} {
+		if got := a.installedSetting(key); got != nil {
+			t.Errorf("%s: %q", key, got)
+		}
+	}
+}
