@@ -72,7 +72,7 @@ func (h onceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 }
 
 // Databases returns the names of the databases that are or will be replicated. It omits files that cannot be
-// replicated, and databases that are waiting for an application to create them.
+// replicated.
 func (h onceHost) Databases() []string {
 	_ = h.registry.Scan() // pick up new files; the directory watcher reports scan errors
 	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refusalReason(db) != "" })
@@ -85,7 +85,7 @@ func (h onceHost) refusalReason(db string) string {
 	if d == nil {
 		return ""
 	}
-	if s := d.Progress.Status(db, d.Path, time.Now()); !s.State.Replicated() {
+	if s := d.Progress.Status(db, d.Path, time.Now()); s.State == api.StateRefused {
 		return s.Error
 	}
 	return ""
@@ -94,8 +94,8 @@ func (h onceHost) refusalReason(db string) string {
 // SyncBookmark waits until a database's commits are durable on a quorum and returns a bookmark, a string that
 // identifies the last commit. For a newly created database it first waits for replication to start.
 //
-// It returns an error that wraps [api.ErrRefused] if the database's status says that it is not replicated or
-// not created yet. Otherwise it returns "" if the database is unknown, or its file is missing or empty.
+// It returns an error that wraps [api.ErrRefused] if the database's file cannot be replicated. It returns "" if
+// the database is unknown, or its file is missing or empty.
 func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()

@@ -91,3 +91,30 @@ func TestOnceForManyTenants(t *testing.T) {
 		t.Errorf("of a file that is no database it says %q", refused)
 	}
 }
+
+// "lsnode once" can run a command that creates a configured database, and waits until that database is durable.
+func TestOnceCreatesDatabase(t *testing.T) {
+	for _, databases := range [][]string{{"app"}, nil} {
+		dir := t.TempDir()
+		path := filepath.Join(dir, "app.db")
+		cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Name: "app", Path: path}}}
+		r := start(t, cfg)
+		r.waitFor("the unmade database", func() bool { return r.database("app").State == api.StateUnmade })
+		token, err := os.ReadFile(filepath.Join(cfg.DataDir, "cluster.token"))
+		dbtest.Must(t, err)
+		client := &api.Client{Address: strings.TrimPrefix(r.url, "http://"), Token: strings.TrimSpace(string(token))}
+		req := api.Once{ID: "v1", Digest: "d", Command: "migrate", Databases: databases}
+		var last api.OnceStep
+		var bookmarks map[string]string
+		err = client.Once(t.Context(), req, func(step api.OnceStep) (err error) {
+			if last = step; step.Step == api.OnceRun {
+				dbtest.CreateTable(t, path)
+				bookmarks, err = client.EndOnce(t.Context(), api.OnceEnd{ID: req.ID, Attempt: step.Attempt, Databases: databases}, dbtest.Soon)
+			}
+			return err
+		})
+		if bookmarks["app"] == "" {
+			t.Errorf("--db %v: bookmarks %v, last step %+v, %v", databases, bookmarks, last, err)
+		}
+	}
+}
