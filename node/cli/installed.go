@@ -21,9 +21,15 @@ type installation struct {
 	dataDir     string // the data directory, unless the configuration file names another
 }
 
-// packagePaths are the paths that the lsnode OS package and the container image use.
-var packagePaths = installation{config: "/etc/lsnode/lsnode.yml", environment: "/etc/lsnode/environment",
-	dataDir: "/var/lib/lsnode"}
+// Paths that the lsnode OS package and the container image use.
+const (
+	serviceData   = "/var/lib/lsnode"
+	serviceConfig = "/etc/lsnode/lsnode.yml"
+	serviceEnv    = "/etc/lsnode/environment"
+)
+
+// packagePaths locates a node that was installed from the OS package or runs in the container image.
+var packagePaths = installation{config: serviceConfig, environment: serviceEnv, dataDir: serviceData}
 
 // installedSetting returns the values of one key in the configuration file of the node that is installed on
 // this host. It returns nil if the file cannot be read or lacks the key, or if the value is invalid or refers to

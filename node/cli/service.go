@@ -18,14 +18,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// Paths used on a host that runs lsnode as a systemd service.
+// Further paths used on a host that runs lsnode as a systemd service.
 const (
-	serviceData   = "/var/lib/lsnode"
-	serviceConfig = "/etc/lsnode/lsnode.yml"
-	serviceEnv    = "/etc/lsnode/environment"
-	serviceToken  = "/etc/lsnode/cluster.token"
-	serviceUser   = "/etc/systemd/system/lsnode.service.d/user.conf"
-	servicePaths  = "/etc/systemd/system/lsnode.service.d/paths.conf"
+	serviceToken = "/etc/lsnode/cluster.token"
+	serviceUser  = "/etc/systemd/system/lsnode.service.d/user.conf"
+	servicePaths = "/etc/systemd/system/lsnode.service.d/paths.conf"
 	// servicePrevious holds a copy of the previous configuration file while a deploy of the application is
 	// unfinished.
 	servicePrevious = serviceConfig + ".previous"
