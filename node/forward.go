@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 
@@ -42,9 +41,7 @@ func (n *Node) dialPrimary(ctx context.Context) (net.Conn, error) {
 func (n *Node) serveForwarded(ctx context.Context, h http.Handler) error {
 	conns := listener.NewInbox()
 	n.cluster.Handle(forwardProtocol, func(conn net.Conn, _ string) { conns.Offer(conn) })
-	server := &http.Server{Handler: h, ErrorLog: slog.NewLogLogger(n.log.Handler(), slog.LevelDebug)}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(conns); ctx.Err() == nil {
+	if err := conns.Serve(ctx, h, n.log); err != nil {
 		return fmt.Errorf("serve forwarded requests: %w", err)
 	}
 	return nil

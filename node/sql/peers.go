@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -83,9 +82,7 @@ func (s *Service) Run(ctx context.Context) error {
 	defer s.transport.CloseIdleConnections()
 	defer s.worker.Kill()
 	s.Cluster.Handle(Protocol, func(conn net.Conn, _ string) { s.conns.Offer(conn) })
-	server := &http.Server{Handler: s, ErrorLog: slog.NewLogLogger(s.Shared.Logger.Handler(), slog.LevelDebug)}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(s.conns); ctx.Err() == nil {
+	if err := s.conns.Serve(ctx, s, s.Shared.Logger); err != nil {
 		return fmt.Errorf("serve SQL for other nodes: %w", err)
 	}
 	return nil

@@ -1,7 +1,10 @@
 package listener
 
 import (
+	"context"
+	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 )
 
@@ -22,6 +25,17 @@ func (b *Inbox) Offer(conn net.Conn) {
 	case <-b.done:
 		_ = conn.Close()
 	}
+}
+
+// Serve passes the HTTP requests on the inbox's connections to h, and logs connection errors at debug level.
+// When ctx is done, it closes the inbox and its connections and returns nil.
+func (b *Inbox) Serve(ctx context.Context, h http.Handler, log *slog.Logger) error {
+	server := &http.Server{Handler: h, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
+	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
+	if err := server.Serve(b); ctx.Err() == nil {
+		return err
+	}
+	return nil
 }
 
 // Accept implements [net.Listener].
