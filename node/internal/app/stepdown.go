@@ -26,6 +26,9 @@ const (
 	statusTimeout   = 2 * time.Second
 )
 
+// errDeposed means that this node lost the primary role before it could hand the role over.
+var errDeposed = errors.New("this node is no longer primary")
+
 // keepsFailing reports whether a node should give up the primary role because its application keeps failing.
 // epoch is the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last "lsnode
 // restart-app".
@@ -49,9 +52,11 @@ func (a *Supervisor) stepDownOnFailure(ctx context.Context) {
 		if s.BackingOff && !s.Since.Equal(handled) {
 			handled = s.Since
 			if keepsFailing(s, a.epoch(), a.deployEpoch.Load()) {
-				if err := handovers.try(func() error { return a.stepDown(ctx) }); err != nil {
+				switch err := handovers.try(func() error { return a.stepDown(ctx) }); {
+				case errors.Is(err, errDeposed): // There is no role left to hand over.
+				case err != nil:
 					a.Shared.Logger.Error("the application keeps failing, but this node stays primary", "reason", err)
-				} else {
+				default:
 					a.Shared.Logger.Warn("handed the primary role over, because the application keeps failing")
 				}
 			}
@@ -98,7 +103,7 @@ func (a *Supervisor) stepDown(ctx context.Context) error {
 			continue
 		}
 		if a.epoch() != s.Primary.Epoch { // The primary has already changed, so a switchover now would depose another node.
-			return nil
+			return errDeposed
 		}
 		if err = a.Cluster.Switchover(ctx, m.ID); err == nil {
 			return nil
