@@ -252,3 +252,20 @@ func TestRandomEdits(t *testing.T) {
 		}
 	}
 }
+
+// A conflict clause in the schema must not let the generated SQL replace a row, or skip a change unreported.
+func TestSchemaConflictClause(t *testing.T) {
+	t.Parallel()
+	for _, clause := range []string{"REPLACE", "IGNORE", "ROLLBACK"} {
+		t.Run(clause, func(t *testing.T) {
+			t.Parallel()
+			now, sql, report := threeWayDiff(t,
+				"CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE ON CONFLICT "+clause+"); INSERT INTO t VALUES(1,'a')",
+				"UPDATE t SET u='x'; INSERT INTO t VALUES(2,'y'),(3,'z')", "INSERT INTO t VALUES(4,'x'),(5,'y')")
+			got := sqlite(t, now, sql+"SELECT group_concat(id||u,' ') FROM (SELECT * FROM t ORDER BY id)")
+			if got != "1a 3z 4x 5y" || report.Tables[0].Conflicts != 2 {
+				t.Errorf("%q, %+v after\n%s", got, report, sql)
+			}
+		})
+	}
+}

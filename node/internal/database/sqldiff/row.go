@@ -130,7 +130,7 @@ func (t *tableDiff) assignments(a, b []any) (ofA, ofB []string) {
 
 func (t *tableDiff) update(key, kept, was []any) string {
 	set, _ := t.assignments(kept, was)
-	return fmt.Sprintf("UPDATE %s SET %s WHERE %s", identifier(t.stats.Name), strings.Join(set, ", "),
+	return fmt.Sprintf("UPDATE%s %s SET %s WHERE %s", t.orAbort, identifier(t.stats.Name), strings.Join(set, ", "),
 		t.where(key, t.unchangedConditions(was, func(i int) bool { return !same(kept[i], was[i]) })...))
 }
 
@@ -151,7 +151,7 @@ func (t *tableDiff) insert(key, row []any) string {
 	for i, v := range values {
 		texts[i] = literal(v)
 	}
-	return fmt.Sprintf("INSERT INTO %s(%s) VALUES(%s)", identifier(t.stats.Name), strings.Join(columns, ", "),
+	return fmt.Sprintf("INSERT%s INTO %s(%s) VALUES(%s)", t.orAbort, identifier(t.stats.Name), strings.Join(columns, ", "),
 		strings.Join(texts, ", "))
 }
 

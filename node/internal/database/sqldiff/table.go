@@ -31,6 +31,9 @@ type tableDiff struct {
 	// nil.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
+	// orAbort is " OR ABORT" if the table may have an ON CONFLICT clause, which could silently replace another row
+	// or skip the change. It is empty for other tables, because OR ABORT also overrides the clauses in triggers.
+	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
 	// comments counts the differing rows that can only be reported in an SQL comment, including rows omitted
@@ -53,7 +56,13 @@ func (t *tableDiff) run(ctx context.Context) error {
 		return unreadable("the copy", err)
 	}
 	all := []sideTable{{t.kept, kept}}
-	_, there := find(t.now.schema, "table", t.stats.Name)
+	target, there := find(t.now.schema, "table", t.stats.Name)
+	if !there {
+		target, _ = find(t.kept.schema, "table", t.stats.Name)
+	}
+	if strings.Contains(folded(target.sql), "conflict") {
+		t.orAbort = " OR ABORT"
+	}
 	_, was := find(t.branch.schema, "table", t.stats.Name)
 	t.dropped, t.baseUnknown = !there, t.comparison.branchUnknown || !was
 	before := t.branch
