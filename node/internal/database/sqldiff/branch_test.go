@@ -269,3 +269,13 @@ func TestSchemaConflictClause(t *testing.T) {
 		})
 	}
 }
+
+// A quarantined delete must not remove a value that the cluster wrote to a column that it added later.
+func TestDeleteWithAddedColumn(t *testing.T) {
+	t.Parallel()
+	now, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')",
+		"DELETE FROM t", "ALTER TABLE t ADD COLUMN w; UPDATE t SET w='later'")
+	if got := sqlite(t, now, sql+"SELECT w FROM t"); got != "later" || report.Tables[0].Conflicts != 1 {
+		t.Errorf("%q, %+v after\n%s", got, report, sql)
+	}
+}

@@ -29,7 +29,9 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	// The quarantined row is then inserted with a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
-	if t.dropped || !adds && (t.baseUnknown || !sameRow(was, now)) {
+	// A delete also removes the values of columns that were not compared, which the cluster may have written.
+	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
+	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {
 			t.taken[t.row(key)] = true
 		}
@@ -76,6 +78,8 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 		t.note("table %s no longer exists; in quarantine a row was deleted: %s", table, t.where(key))
 	case kept == nil && t.baseUnknown:
 		t.note("only now: %s;", t.insert(key, now))
+	case kept == nil && sameRow(was, now):
+		t.note("deleted in quarantine, but columns that were not compared may have changed since: %s;", t.delete(key, was))
 	case kept == nil:
 		t.note("deleted in quarantine, but changed since: %s;", t.insert(key, now))
 	case now == nil:
