@@ -166,3 +166,11 @@ func TestLiteral(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundTripsIgnoresSign(t *testing.T) {
+	for v, want := range map[float64]bool{1.23456789012345: true, 1.234567890123456: false} {
+		if roundTrips(v) != want || roundTrips(-v) != want {
+			t.Errorf("±%v: %t and %t, want %t", v, roundTrips(v), roundTrips(-v), want)
+		}
+	}
+}

@@ -104,8 +104,8 @@ func joinExprs(parts []string, operator string) string {
 // is false for floats with many digits, for which some SQLite versions get the last bit wrong.
 func roundTrips(value any) bool {
 	v, ok := value.(float64)
-	mantissa, _, _ := strings.Cut(strconv.FormatFloat(v, 'e', -1, 64), "e")
-	return !ok || len(mantissa) <= len("-1.23456789012345")
+	mantissa, _, _ := strings.Cut(strconv.FormatFloat(math.Abs(v), 'e', -1, 64), "e")
+	return !ok || len(mantissa) <= len("1.23456789012345")
 }
 
 // folded converts ASCII letters to lower case, matching how SQLite compares names.
