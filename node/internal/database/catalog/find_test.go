@@ -67,3 +67,40 @@ func TestWatchedFolders(t *testing.T) {
 	cancel()
 	dbtest.Must(t, <-done)
 }
+
+// The watcher keeps finding databases after a watched directory is removed or renamed, and then created again.
+func TestWatchedFolderDisappears(t *testing.T) {
+	for name, remove := range map[string]func(string) error{
+		"removed": os.Remove,
+		"renamed": func(path string) error { return os.Rename(path, path+"-old") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			sub := filepath.Join(dir, "t1")
+			dbtest.Must(t, os.Mkdir(sub, 0o700))
+			r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir, DBDirNested: true})
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			done, watching, scans := make(chan error, 1), make(chan struct{}), 0
+			go func() {
+				done <- watchDirectory(ctx, dir, func() []string {
+					_ = r.Scan()
+					if scans++; scans == 2 { // the second scan follows the watch on the subdirectory
+						close(watching)
+					}
+					return r.ScannedDirs()
+				})
+			}()
+			dbtest.Within(t, watching, "the watch on the subdirectory")
+			dbtest.Must(t, remove(sub))
+			dbtest.Must(t, os.Mkdir(sub, 0o700))
+			for _, name := range []string{"a.db", "b.db", "c.db"} {
+				changed := r.Changed()
+				touch(t, filepath.Join(sub, name))
+				dbtest.Within(t, changed, name)
+			}
+			cancel()
+			dbtest.Must(t, <-done)
+		})
+	}
+}

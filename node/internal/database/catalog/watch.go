@@ -41,7 +41,7 @@ func pollDirectory(ctx context.Context, changed func() []string) error {
 // watchDirectory calls the changed callback when database files in dir are created, moved, closed after writing
 // or removed. The callback returns the directories to watch, including dir. watchDirectory runs until ctx is
 // done. If no inotify instance is available, or no watch is left for a subdirectory, it falls back to polling.
-// It returns other inotify errors.
+// It also does so if dir is removed. It returns other inotify errors.
 func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
@@ -64,6 +64,10 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 	buf := make([]byte, 64<<10)
 	for {
 		began := time.Now()
+		// needsScan may have cleared the record of watches. If dir itself is gone, only polling can see it return.
+		if w.add([]string{dir}) != nil {
+			return pollDirectory(ctx, changed)
+		}
 		// Rescan after adding a watch, because files may have appeared in a new directory before it was watched.
 		for before := 0; before < len(w.watched); {
 			before = len(w.watched)
@@ -126,9 +130,10 @@ func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 			return true
 		}
 		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		// A watched directory was removed, and the kernel has dropped its watch. Clear the record of all
-		// watched directories, so that the removed one no longer counts as watched.
-		if mask&unix.IN_IGNORED != 0 {
+		// If a directory was removed or renamed, a new directory at its path needs a new watch. Clear the record,
+		// so that the next scan adds all watches again. After a queue overflow, such an event may have been lost.
+		const renamedDir = unix.IN_ISDIR | unix.IN_MOVED_FROM
+		if mask&(unix.IN_IGNORED|unix.IN_Q_OVERFLOW) != 0 || mask&renamedDir == renamedDir {
 			clear(w.watched)
 		}
 		rescan = rescan || mask&(unix.IN_ISDIR|unix.IN_Q_OVERFLOW|unix.IN_IGNORED) != 0 || config.DatabaseFile(string(name))
