@@ -403,6 +403,7 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 	// The file that had this name is gone and its database was unregistered, so the new file can take the name.
 	case taken && have != f.path && r.detached[f.name] && !exists(have):
 		r.found[f.name] = f.path
+		delete(r.gone, f.name)
 		return true
 	case taken && have != f.path:
 		r.refused[f.name] = fmt.Sprintf("%s and %s would both be named %q; rename one", have, f.path, f.name)

@@ -269,3 +269,17 @@ func TestFilesAreCalledAlike(t *testing.T) {
 		t.Errorf("beside another file it is looked for at %s; refused: %v", got, r.Refusals())
 	}
 }
+
+// A name is not vacant once a new file has taken it over from an unregistered database.
+func TestNameTakenOverIsNotVacant(t *testing.T) {
+	dir := t.TempDir()
+	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
+	touch(t, filepath.Join(dir, "app.db"))
+	mustScan(t, r)
+	dbtest.Must(t, r.Detach("app"))
+	dbtest.Must(t, os.Rename(filepath.Join(dir, "app.db"), filepath.Join(dir, "app.sqlite")))
+	mustScan(t, r)
+	if r.Vacant("app") {
+		t.Errorf("the name is vacant, although the scan found %v", r.Local())
+	}
+}
