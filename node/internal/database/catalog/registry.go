@@ -49,6 +49,7 @@ type Registry struct {
 	// by mu.
 	refused map[string]string
 	folders []string // guarded by mu; directories visited by the last scan
+	unsaved bool     // guarded by mu; a scan failed to persist the paths that it found, so the next scan retries
 	// Notified when a database is configured, registered, discovered or forgotten. Also notified when a
 	// discovered file disappears from or returns to the watched directory.
 	changed notify.Notifier
@@ -357,11 +358,9 @@ func (r *Registry) Scan() error {
 			}
 		}
 	}
-	if !maps.Equal(placed, r.remembered) {
-		if err := r.storeLocked(); err != nil {
-			r.remembered = placed
-			return err
-		}
+	if r.unsaved || !maps.Equal(placed, r.remembered) {
+		err = r.storeLocked()
+		r.unsaved = err != nil
 	}
 	for file, why := range refused {
 		if known[file] != why {
@@ -371,7 +370,7 @@ func (r *Registry) Scan() error {
 	if fresh || !maps.Equal(was, r.gone) {
 		r.changed.Notify()
 	}
-	return nil
+	return err
 }
 
 // ScannedDirs returns the directories visited by the last scan that could read the watched directory.

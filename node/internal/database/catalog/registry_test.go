@@ -283,3 +283,21 @@ func TestNameTakenOverIsNotVacant(t *testing.T) {
 		t.Errorf("the name is vacant, although the scan found %v", r.Local())
 	}
 }
+
+// If a scan cannot persist the path of a new file, it still announces the file, and the next scan persists it.
+func TestScanRetriesStore(t *testing.T) {
+	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
+	r, path := registryAt(t, cfg), filepath.Join(cfg.DBDir, "app.sqlite")
+	touch(t, path)
+	dbtest.Must(t, os.Remove(cfg.DataDir))
+	changed := r.Changed()
+	if r.Scan() == nil {
+		t.Fatal("the scan succeeded without a data directory")
+	}
+	dbtest.Must(t, os.Mkdir(cfg.DataDir, 0o700))
+	mustScan(t, r)
+	if got, _ := registryAt(t, cfg).Lookup("app"); got != path {
+		t.Fatalf("the persisted path is %q, want %q", got, path)
+	}
+	dbtest.Within(t, changed, "the notification")
+}
