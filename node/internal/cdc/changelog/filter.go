@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// Filter selects the tables that a reader receives. Names are compared without regard to case.
+// Filter selects the tables that a reader receives. Names are compared as in SQLite, which ignores the case
+// of ASCII letters.
 type Filter struct {
 	Tables      []string // empty selects all tables
 	Exclude     []string // takes precedence over Tables
@@ -18,9 +19,11 @@ type Filter struct {
 
 // Wants reports whether the filter selects table.
 func (f Filter) Wants(table string) bool {
-	same := func(name string) bool { return strings.EqualFold(name, table) }
+	same := func(name string) bool { return sameName(name, table) }
 	return (len(f.Tables) == 0 || slices.ContainsFunc(f.Tables, same)) && !slices.ContainsFunc(f.Exclude, same)
 }
+
+func sameName(a, b string) bool { return len(a) == len(b) && rows.Fold(a) == rows.Fold(b) }
 
 // warnUnknown sends one Warning event for each requested table that does not exist, if Filter.WarnUnknown
 // is set. It does so once per reader. It defers the check until the change log has caught up with the
@@ -52,7 +55,7 @@ func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 	}
 	tables := f.tracker.Tables()
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		return slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && strings.EqualFold(name, t.Name) })
+		return slices.ContainsFunc(tables, func(t *rows.Table) bool { return !t.Internal && sameName(name, t.Name) })
 	}), true
 }
 

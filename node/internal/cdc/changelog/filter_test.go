@@ -18,3 +18,13 @@ func TestSplitLists(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// Like SQLite, a filter ignores the case of ASCII letters only.
+func TestFilterFoldsOnlyASCII(t *testing.T) {
+	for table, same := range map[string]bool{"Äb": true, "ÄB": true, "äb": false} {
+		names := []string{"Äb"}
+		if (Filter{Tables: names}).Wants(table) != same || (Filter{Exclude: names}).Wants(table) == same {
+			t.Errorf("%s: want a match with %s to be %t", table, names[0], same)
+		}
+	}
+}
