@@ -81,9 +81,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 		return nil, err
 	}
 	var response frame
-	// Retry if the connection is being replaced. Normally the request was then either not sent or is a
-	// subscription, which may be repeated. A call is also retried if the old connection closes just before its
-	// response is handed over.
+	// Retry if the connection is being replaced. The request was then either not sent or is a subscription,
+	// which may be repeated.
 	for retry := true; retry; retry = errors.Is(err, errRetired) {
 		link, cerr := peer.getLink(ctx)
 		if cerr != nil {

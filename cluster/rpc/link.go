@@ -140,15 +140,14 @@ func (l *link) readLoop() error {
 		}
 		l.mu.Lock()
 		call, known := l.calls[f.call]
-		if f.kind != kindPart {
+		if known && f.kind != kindPart {
+			// Deliver the response before unlocking. Otherwise retire could close the link first, and the caller
+			// would send the request again.
 			delete(l.calls, f.call)
+			call.response <- f
 		}
 		l.mu.Unlock()
-		switch {
-		case !known: // the caller has stopped waiting
-		case f.kind != kindPart:
-			call.response <- f
-		case call.part != nil:
+		if f.kind == kindPart && call.part != nil {
 			call.part(f.body)
 		}
 	}
