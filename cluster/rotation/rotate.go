@@ -106,8 +106,8 @@ func (k *Keys) awaitRotation(ctx context.Context, to string) error {
 	seen := false
 	for {
 		changed := k.member.Changed()
-		t := k.member.State().Tokens
-		r := k.member.State().Rotation()
+		s := k.member.State()
+		t, r := s.Tokens, s.Rotation()
 		switch {
 		case t != nil && r == nil && t.KeyID == to && len(k.member.Tokens()) == 1 && k.member.Token().KeyID() == to:
 			return nil
