@@ -3,6 +3,8 @@ package member
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/lsnode/lsnode/cluster/consensus"
 	"github.com/lsnode/lsnode/cluster/promise"
@@ -88,11 +90,17 @@ func errorsByCode() map[string]error {
 
 // encodeError converts an error that wraps a sentinel from errorsByCode to an RPC error with that sentinel's
 // code. It returns other errors unchanged.
+//
+// If the error wraps several sentinels, a retryable one takes precedence, so that [Retryable] gives the same
+// result on both nodes. Otherwise the first code in alphabetical order is used.
 func encodeError(err error) error {
 	if err == nil {
 		return nil
 	}
-	for code, known := range errorsByCode() {
+	byCode := errorsByCode()
+	retryable := []string{"unknown", "not-leader", "no-primary", "unreachable"}
+	for _, code := range slices.Concat(retryable, slices.Sorted(maps.Keys(byCode))) {
+		known := byCode[code]
 		if errors.Is(err, known) || known == errNotLeader && errors.Is(err, consensus.ErrNotLeader) {
 			return rpc.Errorf(code, "%s", err.Error())
 		}
