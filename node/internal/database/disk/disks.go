@@ -11,6 +11,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -205,8 +206,13 @@ type fileSystem struct {
 	device uint64
 }
 
-// fileSystems returns the distinct file systems of dirs, and skips a directory if stat fails on it. It compares
-// device numbers, because the file system ID from statfs is not always unique.
+// failedDevice replaces the device number of a directory on which stat reports a disk fault, as XFS does after
+// it has shut down. The directory is still probed, so that the fault is reported.
+const failedDevice = math.MaxUint64
+
+// fileSystems returns the distinct file systems of dirs. It skips a directory if stat fails on it for another
+// reason than a disk fault. It compares device numbers, because the file system ID from statfs is not always
+// unique.
 func fileSystems(dirs []string) (all []fileSystem) {
 	dirsSeen, seen := map[string]bool{}, map[uint64]bool{}
 	for _, dir := range dirs {
@@ -215,7 +221,12 @@ func fileSystems(dirs []string) (all []fileSystem) {
 			continue
 		}
 		dirsSeen[dir] = true
-		if unix.Stat(dir, &st) == nil && !seen[st.Dev] {
+		if err := unix.Stat(dir, &st); isDiskFault(err) {
+			st.Dev = failedDevice
+		} else if err != nil {
+			continue
+		}
+		if !seen[st.Dev] {
 			seen[st.Dev] = true
 			all = append(all, fileSystem{dir, st.Dev})
 		}

@@ -3,6 +3,7 @@ package disk
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -101,4 +102,37 @@ func TestFull(t *testing.T) {
 		}
 		close(responds)
 	})
+}
+
+// After XFS has shut down, even stat fails on its directories. The disk is reported as unwritable.
+func TestShutDown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts a file system")
+	}
+	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
+	const script = `truncate -s 300M "$1" && mkfs.xfs -q "$1" && mount -o loop "$1" "$2"`
+	if out, err := exec.Command("sh", "-c", script, "sh", image, dir).CombinedOutput(); err != nil {
+		t.Skipf("mount an XFS image: %v: %s", err, out)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	f, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	var fs unix.Statfs_t
+	if err := unix.Fstatfs(int(f.Fd()), &fs); err != nil || fs.Type != unix.XFS_SUPER_MAGIC {
+		t.Fatalf("the image is not mounted: %v", err)
+	}
+	const goingDown, noLogFlush = 0x8004587d, 2 // XFS_IOC_GOINGDOWN and its flag
+	if err := unix.IoctlSetPointerInt(int(f.Fd()), goingDown, noLogFlush); err != nil {
+		t.Fatal(err)
+	}
+	d := New(func() []string { return []string{dir} })
+	for _, p := range d.startProbes() {
+		<-p.done
+	}
+	if err := d.Err(); !errors.Is(err, unix.EIO) {
+		t.Errorf("got %v, want an I/O error", err)
+	}
 }
