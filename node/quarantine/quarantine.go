@@ -76,7 +76,7 @@ func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, 
 	entry.File = entry.Database + ".db"
 	entry.ID = fmt.Sprintf("%s-%s", entry.Found.UTC().Format("20060102T150405.000000000"), entry.Database)
 	tmp := filepath.Join(q.Path, ".partial-"+entry.ID)
-	if err := os.MkdirAll(tmp, 0o700); err != nil {
+	if err := durable.MkdirAll(tmp); err != nil {
 		return "", fmt.Errorf("create quarantine entry: %w", err)
 	}
 	defer func() {
