@@ -85,12 +85,16 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 
 // BranchPoint reconstructs a database as it was before the commits in the given quarantine entry, that is, at
 // position entry.From. It writes a new, ordinary SQLite file at path and verifies it against that position's
-// checksum. If it cannot reconstruct the exact state, it returns false and leaves no file at path.
+// checksum. If it cannot reconstruct the exact state, it returns false and leaves no file at path. If path
+// already exists, it returns an error that wraps [fs.ErrExist].
 //
 // The argument named "now" is the path of a plain copy of the cluster's current database. If a page's old
 // content was not saved in the quarantine entry, BranchPoint takes the page from that copy and assumes that the
 // cluster has not changed it.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
+	if _, err := os.Lstat(path); err == nil {
+		return false, fmt.Errorf("reconstruct the database at the branch point: %s: %w", path, fs.ErrExist)
+	}
 	defer func() {
 		if !exact || err != nil {
 			_ = os.Remove(path) // ignore the error, because the file may not have been created

@@ -119,3 +119,13 @@ func TestQuarantineOfAnotherVersion(t *testing.T) {
 		t.Errorf("listed with %v", err)
 	}
 }
+
+// BranchPoint refuses a path that exists, and leaves that file alone.
+func TestBranchPointKeepsExistingFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "precious.db")
+	dbtest.Must(t, os.WriteFile(path, nil, 0o600))
+	exact, err := Of(t.TempDir()).BranchPoint(t.Context(), Entry{From: dbtest.At(1, 1).String()}, path, path)
+	if _, statErr := os.Stat(path); exact || !errors.Is(err, os.ErrExist) || statErr != nil {
+		t.Errorf("exact %t, error %v; the file: %v", exact, err, statErr)
+	}
+}
