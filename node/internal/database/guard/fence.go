@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
@@ -57,9 +58,10 @@ type job struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the job has finished
 	end  outcome       // result of the job; valid once done is closed
-	// blockedAt is when the latest attempt had the database's write lock, which blocks writers. It is valid
-	// once done is closed, and only if end is fencedAll.
+	// blockedAt is the time since which writers have been blocked. It is valid once done is closed, and only if
+	// end is fencedAll.
 	blockedAt time.Duration
+	lockKept  bool // The last attempt failed on a full disk, so it still holds the write lock.
 }
 
 func newFenceRound(g *guard, v view) *fenceRound {
@@ -164,21 +166,30 @@ func (j *job) await(ctx context.Context) {
 // tryFence makes one attempt to open the database, take its write lock and set the read-only flag in its
 // header.
 func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
+	stillBlocked := j.lockKept && !j.fence.Stale()
+	j.lockKept = false
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
 			// The database cannot be opened, so its write lock cannot be taken here. Call Fence anyway: if the
 			// file is damaged, Fence locks writers out by invalidating the wal-index.
-			return j.fence.Fence(ctx)
+			err = j.fence.Fence(ctx)
+			j.blockedAt = bootTime()
+			return err
 		}
 		if err := j.fence.Hold(ctx); err != nil {
 			return err
 		}
 		j.heldAt = bootTime()
 	}
-	j.blockedAt, j.heldAt = j.heldAt, 0
+	if !stillBlocked {
+		j.blockedAt = j.heldAt
+	}
+	j.heldAt = 0
 	// Limit how many read-only flags are written at once. The write lock was taken before the semaphore, so
 	// that no semaphore slot is held while waiting for an application's transaction.
-	return withToken(w.marking, func() error { return j.fence.Fence(ctx) })
+	err := withToken(w.marking, func() error { return j.fence.Fence(ctx) })
+	j.lockKept = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return err
 }
 
 // withToken runs do while holding a slot of the semaphore tokens.

@@ -1,0 +1,57 @@
+package guard
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
+	"github.com/lsnode/lsnode/walstream/apply"
+)
+
+// newJob returns a job that fences the database at path, and a round to run it in.
+func newJob(t *testing.T, path string) (*fenceRound, *job) {
+	j := &job{target: &target{fence: apply.NewEmergencyFence(path)}}
+	t.Cleanup(func() { dbtest.Must(t, j.fence.Close()) })
+	return newFenceRound(&guard{}, view{}), j
+}
+
+// On a full disk the first attempt keeps the write lock, so writers count as blocked from that attempt on.
+func TestBlockedAtOnFullDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mounts a file system")
+	}
+	dir := t.TempDir()
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=1m"); err != nil {
+		t.Skipf("mount a small file system: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
+	path, filler := filepath.Join(dir, "app.db"), filepath.Join(dir, "filler")
+	dbtest.CreateTable(t, path)
+	w, j := newJob(t, path)
+	dbtest.Must(t, j.fence.Open(t.Context()))
+	_ = os.WriteFile(filler, make([]byte, 1<<20), 0o600) // fails when the disk is full
+	if err := w.tryFence(t.Context(), j); !errors.Is(err, unix.ENOSPC) {
+		t.Fatalf("fence on a full disk: %v", err)
+	}
+	first := j.blockedAt
+	dbtest.Must(t, os.Remove(filler))
+	dbtest.Must(t, w.tryFence(t.Context(), j))
+	if j.blockedAt != first {
+		t.Errorf("writers count as blocked from %v, want %v", j.blockedAt, first)
+	}
+}
+
+// A fence that succeeds although the database could not be opened also records when writers were blocked.
+func TestBlockedAtWithoutOpen(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "app.db")
+	dbtest.Must(t, apply.CreatePlaceholder(path, 0))
+	w, j := newJob(t, path)
+	dbtest.Must(t, w.tryFence(t.Context(), j))
+	if j.blockedAt == 0 {
+		t.Error("the time was not recorded")
+	}
+}
