@@ -55,3 +55,13 @@ func TestBlockedAtWithoutOpen(t *testing.T) {
 		t.Error("the time was not recorded")
 	}
 }
+
+// The guard forgets a database that it no longer watches, once its files are closed.
+func TestClosedTargetsAreForgotten(t *testing.T) {
+	g := &guard{closing: map[string]chan struct{}{"closed": make(chan struct{}), "closing": make(chan struct{})}}
+	close(g.closing["closed"])
+	g.syncTargets(view{})
+	if len(g.closing) != 1 || g.closing["closing"] == nil {
+		t.Errorf("the guard remembers %v", g.closing)
+	}
+}

@@ -226,6 +226,13 @@ func (g *guard) maintainTargets(now time.Duration, v view) {
 // syncTargets starts opening the databases in v that may have to be made read-only, and closes the other
 // watched databases.
 func (g *guard) syncTargets(v view) {
+	for path, closed := range g.closing {
+		select {
+		case <-closed:
+			delete(g.closing, path)
+		default:
+		}
+	}
 	open := map[string]Database{}
 	if v.needsGuard() {
 		for _, db := range v.table.Databases {
