@@ -19,9 +19,8 @@ type Database struct {
 	Syncs      batch.Group[api.Synced] // Batches concurrent requests to wait until a quorum has the commits on disk.
 	RollbackMu sync.Mutex              // Held while an operator rolls the database back to an earlier state.
 	InDirtySet atomic.Bool             // set while the database is on the node's list of changed databases
-	// When the progress of a seed, repair or restore was last logged. It has no lock, so only one such
-	// operation may report progress at a time.
-	reported time.Time
+	// When the progress of a seed, repair or restore was last logged, or nil.
+	reported atomic.Pointer[time.Time]
 }
 
 // New returns an unopened database that stores its state in dir. The moved callback is called whenever the

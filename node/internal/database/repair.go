@@ -301,13 +301,18 @@ func (d *Database) removeSpools() {
 // logs it every few seconds.
 func (d *Database) reportProgress(p pull.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: int64(p.Done), Total: int64(p.Total), Unit: "pages"})
-	if now := time.Now(); now.Sub(d.reported) > progressEvery || p.Done == p.Total {
-		d.reported = now
+	if d.progressDue() || p.Done == p.Total {
 		d.Logger.Info("fetching pages", "database", d.Name, "compared", p.Done, "of", p.Total, "received", p.Received)
 	}
 }
 
 const progressEvery = 5 * time.Second
+
+// progressDue returns true at most once per progressEvery. It is safe for concurrent use.
+func (d *Database) progressDue() bool {
+	now, last := time.Now(), d.reported.Load()
+	return (last == nil || now.Sub(*last) > progressEvery) && d.reported.CompareAndSwap(last, &now)
+}
 
 // restartLog restarts the log at the position of a repaired or seeded replica, whose content must already be
 // durable. The pages argument is the number of pages that a repair wrote, or 0 for a new replica.

@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/lsnode/lsnode/archive/restore"
 	"github.com/lsnode/lsnode/archive/store/spool"
@@ -132,8 +131,7 @@ func (d *Database) clearStrayWAL() error {
 // ReportRestore shows the progress of a restore in the database's status, and logs it every few seconds.
 func (d *Database) ReportRestore(p restore.Progress) {
 	d.Progress.SetCopied(api.Progress{Done: p.Bytes, Total: p.AllBytes, Unit: "bytes"})
-	if now := time.Now(); now.Sub(d.reported) > progressEvery {
-		d.reported = now
+	if d.progressDue() {
 		d.Logger.Info("restoring from the archive", "database", d.Name, "objects", p.Objects, "of", p.AllObjects,
 			"bytes", p.Bytes, "of_bytes", p.AllBytes)
 	}
