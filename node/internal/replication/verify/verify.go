@@ -32,14 +32,17 @@ type Verifier struct {
 	work   sync.WaitGroup
 
 	mu sync.Mutex
-	// The latest requested deep check (a read of every page from disk) of each database. Guarded by mu.
-	checks map[string]*deepCheck
+	// The deep checks (reads of every page from disk) that are running or have recently finished. Guarded by mu.
+	checks map[checkKey]*deepCheck
 }
+
+// checkKey identifies a deep check by its database and the run ID of the verification that requested it.
+type checkKey struct{ database, run string }
 
 // New returns a Verifier for this node.
 func New(r *role.Roles, follower *replication.Follower) *Verifier {
 	life, end := context.WithCancel(context.Background())
-	return &Verifier{Roles: r, follower: follower, ctx: life, cancel: end, checks: map[string]*deepCheck{}}
+	return &Verifier{Roles: r, follower: follower, ctx: life, cancel: end, checks: map[checkKey]*deepCheck{}}
 }
 
 // Close cancels the full-file checks that operators have requested, and waits for them to stop.
@@ -58,6 +61,8 @@ const (
 	requestTimeout = 5 * time.Second
 	// deepCheckTimeout limits the duration of a check that reads every page of a database from disk.
 	deepCheckTimeout = time.Hour
+	// resultRetention is how long the result of such a check stays available to the caller that polls for it.
+	resultRetention = time.Minute
 )
 
 type verifyRequest struct {
@@ -93,7 +98,6 @@ const maxListedPages = 20
 
 // deepCheck is a requested check of all pages of a database. It continues even if the caller stops polling.
 type deepCheck struct {
-	run      string
 	done     chan struct{}
 	response verifyResponse // valid once done is closed
 }
@@ -241,21 +245,27 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	return resp, nil
 }
 
-// startDeepCheck starts checking every page of a database in the background. If the database's latest check has
-// the same run ID, it returns that check instead.
+// startDeepCheck starts checking every page of a database in the background. If the database already has a check
+// with the same run ID, it returns that check instead.
 func (v *Verifier) startDeepCheck(d *database.Database, run string) *deepCheck {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if check := v.checks[d.Name]; check != nil && check.run == run {
+	key := checkKey{d.Name, run}
+	if check := v.checks[key]; check != nil {
 		return check
 	}
-	check := &deepCheck{run: run, done: make(chan struct{})}
-	v.checks[d.Name] = check
+	check := &deepCheck{done: make(chan struct{})}
+	v.checks[key] = check
 	v.work.Go(func() {
 		defer close(check.done)
 		ctx, cancel := context.WithTimeout(v.ctx, deepCheckTimeout)
 		defer cancel()
 		check.response = v.runDeepCheck(ctx, d)
+		time.AfterFunc(resultRetention, func() {
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			delete(v.checks, key)
+		})
 	})
 	return check
 }
