@@ -14,6 +14,10 @@ import (
 // response.
 const followerExpiry = time.Minute
 
+// syncedRepeat is how often a heartbeat also carries the quorum-durable TXIDs that have not changed. A follower
+// may lack them although it has responded, because it restarted or had not opened the database yet.
+const syncedRepeat = 5 * time.Second
+
 // followerTracker records, on the primary, each follower's last heartbeat response. It is safe for
 // concurrent use.
 type followerTracker struct {
@@ -38,8 +42,9 @@ type followerState struct {
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
 	// synced maps each database to its highest TXID that was durable on a quorum when the primary sent the last
-	// answered heartbeat.
-	synced map[string]walstream.TXID
+	// answered heartbeat. It is cleared every syncedRepeat, so that the next heartbeat carries all TXIDs.
+	synced          map[string]walstream.TXID
+	syncedClearedAt time.Time
 }
 
 func newFollowerTracker() *followerTracker {
@@ -56,7 +61,7 @@ func (t *followerTracker) caughtUp(id string) bool {
 
 // changedSynced returns the entries of the synced map that the next heartbeat to a follower must carry. The map
 // holds each database's highest TXID that is durable on a quorum. An entry is omitted if it is unchanged since
-// the last heartbeat that the follower answered.
+// the last heartbeat that the follower answered, except once per syncedRepeat.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -91,7 +96,7 @@ func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Po
 	defer t.mu.Unlock()
 	f := t.nodes[id]
 	if f == nil {
-		f = &followerState{}
+		f = &followerState{syncedClearedAt: now}
 		t.nodes[id] = f
 	}
 	f.positions = a.Positions
@@ -103,6 +108,9 @@ func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Po
 		f.caughtUp = f.caughtUp && f.positions[name].Compare(pos) >= 0
 	}
 	f.at, f.behind, f.sent, f.synced = now, !a.Equal, sent, synced
+	if now.Sub(f.syncedClearedAt) >= syncedRepeat {
+		f.synced, f.syncedClearedAt = nil, now
+	}
 	return f.positions
 }
 

@@ -145,3 +145,16 @@ func TestHeartbeatTargets(t *testing.T) {
 		}
 	}
 }
+
+// A follower can respond to a heartbeat without having used its TXIDs, so unchanged ones are repeated periodically.
+func TestSyncedIsRepeated(t *testing.T) {
+	tracker := newFollowerTracker()
+	all, start, sent := map[string]walstream.TXID{"a": 1}, time.Now(), 0
+	for elapsed := time.Duration(0); elapsed < 12*time.Second; elapsed += heartbeatInterval {
+		sent += len(tracker.changedSynced("n2", all))
+		tracker.recordResponse("n2", nil, all, response{Equal: true}, start.Add(elapsed))
+	}
+	if sent != 3 {
+		t.Errorf("the TXID was sent %d times, want 3", sent)
+	}
+}
