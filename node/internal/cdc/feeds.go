@@ -193,6 +193,9 @@ func (f *Feeds) Changes(ctx context.Context, db, since string, tables []string, 
 	if k == nil && !f.Databases.ClusterDatabases()[db] {
 		return fmt.Errorf("follow changes of %s: %w", db, api.ErrUnknownDatabase)
 	}
+	if k == nil && f.enabled(db) { // Run has not started the feed yet.
+		return fmt.Errorf("follow changes of %s: %w: %w", db, api.ErrNotServed, changelog.ErrNoLog)
+	}
 	if k == nil {
 		return fmt.Errorf("follow changes of %s: %w: change data capture is not enabled on this node; start it with --changes %s, "+
 			"or use a node that has this setting",
