@@ -58,6 +58,9 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 	if json.Unmarshal(line, &b) != nil {
 		return ballot{}, false, nil
 	}
+	if b.Version < 1 {
+		return ballot{}, false, fmt.Errorf("file is damaged: invalid format version %d", b.Version)
+	}
 	if b.Version != ballotVersion {
 		return ballot{}, false, fmt.Errorf("written by a newer lsnode (format version %d, supported up to %d); upgrade this node",
 			b.Version, ballotVersion)

@@ -151,7 +151,7 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 }
 
 func TestBadBallots(t *testing.T) {
-	for text, want := range map[string]string{"": "damaged", "{}": "version 0", `{"version":2}`: "upgrade this node"} {
+	for text, want := range map[string]string{"": "damaged", "{}": "damaged", `{"version":2}`: "upgrade this node"} {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, ballotFile), []byte(text), 0o600); err != nil {
 			t.Fatal(err)

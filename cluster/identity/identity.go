@@ -175,9 +175,12 @@ func parse(data []byte) (file, error) {
 	if err := json.Unmarshal(data, &version); err != nil {
 		return file{}, err
 	}
-	if v := version.Version; v != fileVersion && (v != witnessVersion || !version.Witness) {
+	switch v := version.Version; {
+	case v > witnessVersion:
 		return file{}, fmt.Errorf("written by a newer lsnode (format version %d, supported up to %d); upgrade this node", v,
-			fileVersion)
+			witnessVersion)
+	case v != fileVersion && (v != witnessVersion || !version.Witness):
+		return file{}, fmt.Errorf("file is damaged: format version %d is not valid for this node", v)
 	}
 	var f file
 	decoder := json.NewDecoder(bytes.NewReader(data))

@@ -75,7 +75,9 @@ func TestIdentityOfWitness(t *testing.T) {
 func TestIdentityRefused(t *testing.T) {
 	for what, text := range map[string]string{
 		"empty": "", "cut": `{"version":1,`, "no ID": `{"version":1}`,
-		"newer":         `{"version":2,"node":"` + identity.NewID() + `"}`,
+		"newer":         `{"version":3,"node":"` + identity.NewID() + `"}`,
+		"no version":    `{"node":"` + identity.NewID() + `"}`,
+		"no witness":    `{"version":2,"node":"` + identity.NewID() + `"}`,
 		"unknown field": `{"version":1,"node":"` + identity.NewID() + `","x":1}`,
 		"bad cluster":   `{"version":1,"node":"` + identity.NewID() + `","cluster":"../.."}`,
 		"huge":          strings.Repeat(" ", 1<<20),
@@ -88,8 +90,10 @@ func TestIdentityRefused(t *testing.T) {
 		_, err := identity.Load(dir)
 		if err == nil {
 			t.Errorf("%s: accepted", what)
-		} else if what == "newer" && !strings.Contains(err.Error(), "identity.json: written by a newer lsnode (format version 2, supported up to 1); upgrade this node") {
+		} else if what == "newer" && !strings.Contains(err.Error(), "identity.json: written by a newer lsnode (format version 3, supported up to 2); upgrade this node") {
 			t.Errorf("newer: %v", err)
+		} else if what != "newer" && strings.Contains(err.Error(), "upgrade") {
+			t.Errorf("%s: %v", what, err)
 		}
 		if got, _ := os.ReadFile(path); string(got) != text {
 			t.Errorf("%s: the file was changed", what)
