@@ -256,6 +256,17 @@ func TestClaimIsOver(t *testing.T) {
 	}
 }
 
+// An unexpired lease no longer blocks a vote once its primary is known to be fenced.
+func TestFencedClaimIsOver(t *testing.T) {
+	p := newPair(t, store.NewMemory(nil))
+	p.claim(p.a, 5, 7)
+	p.lead(p.a, 1, 1, 1, 1)
+	p.fenced = 4
+	p.vote(p.b, 2, 3, 1, Claimed)
+	p.fenced = 5
+	p.vote(p.b, 2, 3, 1, Write)
+}
+
 // A vote or lease renewal takes effect only if the store applied the write. If the store applied it but the
 // response was lost, the voter still reports success.
 func TestLostAnswers(t *testing.T) {
