@@ -19,13 +19,19 @@ func (s *Server) since(ctx context.Context, l *link, q *sinceRequest) error {
 	defer cancel(nil)
 	f := &feed{cfg: &s.cfg, l: l, q: q, after: q.after}
 	if q.follow {
+		if err := l.conn.SetReadDeadline(time.Time{}); err != nil {
+			return err
+		}
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
 			cancel(f.readPongs())
 		}()
 		defer func() {
-			l.conn.Close() // unblocks readPongs
+			// Unblock readPongs, but keep the connection open so that Serve can send an error to the client.
+			if l.conn.SetReadDeadline(time.Now()) != nil {
+				l.conn.Close()
+			}
 			<-ended
 		}()
 	}
@@ -140,9 +146,6 @@ func (f *feed) ping(now time.Time) error {
 // readPongs reads the client's responses to pings. Each response acknowledges all pings sent so far. readPongs
 // returns an error when the connection fails or a frame of another type arrives.
 func (f *feed) readPongs() error {
-	if err := f.l.conn.SetReadDeadline(time.Time{}); err != nil {
-		return err
-	}
 	for {
 		t, _, err := f.l.readFrame(maxControl)
 		if err != nil {

@@ -51,8 +51,7 @@ func (p *Pulled) Records() iter.Seq2[[]byte, error] {
 // The iteration ends when the request is satisfied, or at the first error. Errors include txlog.ErrTruncated
 // (the node no longer has the transactions after q.After), txlog.ErrNotOnLine (q.After is not in the node's
 // history), [ErrUnknownDatabase], [ErrRefused], [ErrPeer], [ErrProtocol], walstream.ErrVersion,
-// walstream.ErrCorrupt, network errors and ctx's cause. With q.Follow, a node that cannot read the requested
-// transactions closes the connection without sending the reason. Transactions that were received completely
+// walstream.ErrCorrupt, network errors and ctx's cause. Transactions that were received completely
 // before an error are valid.
 func (c *Client) Since(ctx context.Context, q Since) iter.Seq2[*Pulled, error] {
 	return func(yield func(*Pulled, error) bool) {

@@ -56,6 +56,8 @@ func TestSinceRangesAndErrors(t *testing.T) {
 		{"a part already there", Since{Database: "db", After: wiretest.At(1, 4), Until: wiretest.At(1, 4)}, 0, 0, nil},
 		{"a part, following", Since{Database: "db", After: wiretest.At(1, 4), Until: wiretest.At(1, 6), Follow: true}, 5, 6, nil},
 		{"too old", Since{Database: "db", After: wiretest.At(1, 1)}, 0, 0, txlog.ErrTruncated},
+		{"too old, following", Since{Database: "db", After: wiretest.At(1, 1), Follow: true}, 0, 0, txlog.ErrTruncated},
+		{"beyond, following", Since{Database: "db", After: wiretest.At(1, 11), Follow: true}, 0, 0, txlog.ErrNotOnLine},
 		{"from the beginning", Since{Database: "db"}, 0, 0, txlog.ErrTruncated},
 		{"beyond", Since{Database: "db", After: wiretest.At(1, 11)}, 0, 0, txlog.ErrNotOnLine},
 		{"another line", Since{Database: "db", After: wiretest.At(2, 5)}, 0, 0, txlog.ErrNotOnLine},
