@@ -22,6 +22,10 @@ const (
 	frameTarget = 64 << 10
 )
 
+// errPeerClosed means that the peer closed the connection between two frames. It lets the server distinguish
+// a disconnect from an io.EOF that comes from reading a file.
+var errPeerClosed = fmt.Errorf("receive frame: %w", io.EOF)
+
 // link sends and receives the frames of the pull protocol. A frame has this layout, with sizes in bytes:
 //
 //	payload length (4) | CRC-32C of type and payload (4) | type (1) | payload
@@ -97,7 +101,9 @@ func (l *link) receive(limit int) (frameType, []byte, error) {
 // readFrame is like receive but does not set the read deadline.
 func (l *link) readFrame(limit int) (frameType, []byte, error) {
 	var head [frameHeaderSize]byte
-	if _, err := io.ReadFull(l.r, head[:]); err != nil {
+	if _, err := io.ReadFull(l.r, head[:]); err == io.EOF {
+		return 0, nil, errPeerClosed
+	} else if err != nil {
 		return 0, nil, fmt.Errorf("receive frame: %w", err)
 	}
 	n := binary.BigEndian.Uint32(head[:])

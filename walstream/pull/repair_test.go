@@ -3,6 +3,7 @@ package pull
 import (
 	"context"
 	"errors"
+	"io"
 	mathrand "math/rand/v2"
 	"net"
 	"os"
@@ -377,5 +378,21 @@ func TestSpoolThatFails(t *testing.T) {
 	}
 	if sp.Held() != 0 {
 		t.Errorf("%d pages held", sp.Held())
+	}
+}
+
+// The server reports a truncated snapshot file to the client. It does not mistake io.EOF for a disconnect.
+func TestShortSnapshotIsReported(t *testing.T) {
+	db := newMemDB(wiretest.Seeded(t), 4096, 10)
+	_, c := serve(t, ServerConfig{Snapshot: func(ctx context.Context, name string) (*Snapshot, error) {
+		snap, err := db.snapshot(ctx, name)
+		if err == nil {
+			snap.ReadPages = func(uint32, []byte) error { return io.EOF }
+		}
+		return snap, err
+	}})
+	_, err := c.Repair(wiretest.TimeoutContext(t), Repair{Database: "db", Spool: spool(t, t.TempDir())})
+	if !errors.Is(err, ErrPeer) {
+		t.Fatalf("got %v, want ErrPeer", err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"log/slog"
 	"net"
@@ -132,7 +131,7 @@ func (s *Server) Serve(ctx context.Context, conn net.Conn) error {
 // isDisconnect reports whether err means that the connection was closed, either locally or by the peer
 // between two frames.
 func isDisconnect(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
+	return errors.Is(err, errPeerClosed) || errors.Is(err, net.ErrClosed)
 }
 
 // serveRequest handles one request, and reports whether the connection can carry another request.
