@@ -125,15 +125,15 @@ func (c *ctxConn) Close() error {
 }
 
 // PublicURL hides the credentials in a URL or list of URLs, which may be malformed, so that it can be logged.
-// It replaces everything between the first "://" and the last "@" with an ellipsis. If no "://" precedes that
-// "@", it replaces everything before the "@".
+// It replaces everything between the first "://" and the last "@" with an ellipsis. If the text does not start
+// with a scheme, it replaces everything before that "@".
 func PublicURL(text string) string {
 	at := strings.LastIndex(text, "@")
 	if at < 0 {
 		return text
 	}
 	scheme, _, ok := strings.Cut(text[:at], "://")
-	if ok {
+	if ok && !strings.ContainsAny(scheme, ":@,") {
 		scheme += "://"
 	} else {
 		scheme = ""

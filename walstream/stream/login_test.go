@@ -135,3 +135,19 @@ func TestCheckLogin(t *testing.T) {
 		}
 	}
 }
+
+func TestPublicURLHidesEveryPassword(t *testing.T) {
+	for text, want := range map[string]string{
+		"nats://h1":                  "nats://h1",
+		"nats://u:pw@h1":             "nats://…@h1",
+		"tls://u:pw@h1,tls://u:p@h2": "tls://…@h2",
+		"u:pw@h1":                    "…@h1",
+		"u:pw@h1,nats://u:p@h2":      "…@h2",
+		"token@h1,nats://u:p@h2":     "…@h2",
+		"u:pw://x@h1":                "…@h1",
+	} {
+		if got := PublicURL(text); got != want {
+			t.Errorf("PublicURL(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
