@@ -92,6 +92,9 @@ type externalConn struct {
 	done         chan struct{}             // closed when the goroutine that connects and monitors has exited
 	firstAttempt chan struct{}             // closed after the first connection attempt; queued messages wait until then
 	nc           atomic.Pointer[nats.Conn] // nil until the first successful connection
+	// maxPayload caches the server's max_payload, and is 0 until the first connection. Publish must not ask the
+	// NATS client for it, because the client holds its mutex during socket writes and reconnects.
+	maxPayload atomic.Int64
 
 	// sending is held while a message is published and while nc is replaced, to preserve message order.
 	sending sync.Mutex
@@ -107,7 +110,11 @@ func newExternalConn(cfg ExternalConfig, publish func(*nats.Conn, string, []byte
 		<-o.firstAttempt
 		o.sending.Lock()
 		defer o.sending.Unlock()
-		return publish(o.nc.Load(), subj, data)
+		nc := o.nc.Load()
+		if nc != nil {
+			o.maxPayload.Store(nc.MaxPayload()) // the server can change the limit at any time
+		}
+		return publish(nc, subj, data)
 	})
 	go o.run(ctx) // the close method waits for this goroutine
 	return o
@@ -121,8 +128,8 @@ func (o *externalConn) put(h *walstream.Header, subj string, plain []byte) bool 
 // fits reports whether an encoded transaction of the given size, once encrypted, fits in the NATS server's
 // max_payload. It returns true if there has been no connection yet.
 func (o *externalConn) fits(record int) bool {
-	nc := o.nc.Load()
-	return nc == nil || int64(record+sealOverhead) <= nc.MaxPayload()
+	limit := o.maxPayload.Load()
+	return limit == 0 || int64(record+sealOverhead) <= limit
 }
 
 // close makes a brief attempt to send the queued messages, closes the connection and waits for the
@@ -170,6 +177,7 @@ func (o *externalConn) run(ctx context.Context) {
 func (o *externalConn) replace(nc *nats.Conn) {
 	o.sending.Lock()
 	defer o.sending.Unlock()
+	o.maxPayload.Store(nc.MaxPayload())
 	if before := o.nc.Swap(nc); before != nil {
 		flush(before)
 		before.Close()
@@ -207,7 +215,9 @@ func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan str
 	ticker := time.NewTicker(o.cfg.pollInterval)
 	defer ticker.Stop()
 	for polls := 1; ; polls++ {
-		small := nc.IsConnected() && o.checkPayloadLimit(nc.MaxPayload())
+		limit := nc.MaxPayload()
+		o.maxPayload.Store(limit)
+		small := nc.IsConnected() && o.checkPayloadLimit(limit)
 		select {
 		case <-ctx.Done():
 			return true

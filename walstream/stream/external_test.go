@@ -15,6 +15,7 @@ import (
 
 	"github.com/lsnode/lsnode/walstream"
 	"github.com/lsnode/lsnode/walstream/internal/wiretest"
+	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
 // natsServer starts a NATS server on a TCP port, to act as an external server.
@@ -246,4 +247,41 @@ func TestQueueDropsWhatDoesNotFit(t *testing.T) {
 	if want := []string{"a", "c"}; !slices.Equal(handed, want) {
 		t.Errorf("handed on %v, want %v", handed, want)
 	}
+}
+
+// Publish returns while the NATS client is stuck in a reconnect, during which the client holds its mutex.
+func TestPublishDoesNotWaitForReconnect(t *testing.T) {
+	s := natsServer(t, -1)
+	p := external(t, s.ClientURL(), sealer(t, cluster, 1))
+	<-p.external.firstAttempt
+	nc := p.external.nc.Load()
+	dialer := stuckDialer{entered: make(chan struct{}, 1), release: make(chan struct{})}
+	defer close(dialer.release)
+	nc.Opts.CustomDialer = dialer
+	if err := nc.ForceReconnect(); err != nil {
+		t.Fatal(err)
+	}
+	<-dialer.entered
+
+	x := wiretest.Txn(wiretest.Seeded(t), "db", 7, 4096, 1)
+	record := wiretest.Records(t, x)[0]
+	done := make(chan error, 1)
+	go func() { done <- p.Publish(&x.Header, record) }()
+	select {
+	case err := <-done:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-wiretest.TimeoutContext(t).Done():
+		t.Error("Publish waits for the reconnect")
+	}
+}
+
+// stuckDialer blocks each connection attempt until release is closed, and then fails it.
+type stuckDialer struct{ entered, release chan struct{} }
+
+func (d stuckDialer) Dial(string, string) (net.Conn, error) {
+	nudge.Send(d.entered)
+	<-d.release
+	return nil, net.ErrClosed
 }

@@ -27,9 +27,8 @@ var ErrDropped = errors.New("message dropped")
 // Publisher sends the transactions that this node captured to its followers over NATS. It is safe for
 // concurrent use, and the messages of one database are sent in call order.
 //
-// Publishing never waits for a follower. Messages for an external NATS server are queued and sent in the
-// background. However, Publish reads that server's size limit under the NATS client's lock, so it can block
-// while the client is stuck in a write or a reconnect.
+// Publishing never waits for a follower or for an external NATS server. Messages for such a server are queued
+// and sent in the background.
 type Publisher struct {
 	cluster  string
 	nc       *nats.Conn    // connection to the embedded broker; nil if external is set
