@@ -490,3 +490,38 @@ func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 		t.Errorf("Flush: %v; shipped up to %s, from %s on", err, w.c.Position(), before)
 	}
 }
+
+// A client that opens the replaced file, commits and closes deletes the old WAL itself, because it is the last
+// connection to the new file. Its commit mixes two databases and must not be shipped.
+func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
+	w := newRebasedFixture(t, nil)
+	before := w.c.Position()
+	other := newDatabase(t)
+	shell(t, other, "insert into log values(1)")
+	copyFile(t, other, w.path+".new")
+	if err := os.Rename(w.path+".new", w.path); err != nil {
+		t.Fatal(err)
+	}
+	shell(t, w.path, "insert into log values(2)")
+	if _, err := os.Stat(w.path + "-wal"); !errors.Is(err, fs.ErrNotExist) {
+		t.Fatalf("the client left the WAL in place: %v", err)
+	}
+	if _, err := w.c.Flush(t.Context()); !errors.Is(err, capture.ErrReplaced) || w.c.Position() != before {
+		t.Errorf("Flush: %v; shipped up to %s, from %s on", err, w.c.Position(), before)
+	}
+}
+
+// If the database file and its WAL are known to be gone before a new file appears, the commits in that WAL
+// belong to the old database and are still shipped.
+func TestCommitsOfRemovedFileAreShipped(t *testing.T) {
+	w := newRebasedFixture(t, nil)
+	before := w.c.Position()
+	shell(t, w.path, "insert into log values(1)")
+	if err := errors.Join(os.Remove(w.path), w.db.RemoveStaleWAL()); err != nil {
+		t.Fatal(err)
+	}
+	copyFile(t, newDatabase(t), w.path)
+	if _, err := w.c.Flush(t.Context()); err != nil || w.c.Position() == before {
+		t.Errorf("Flush: %v; shipped up to %s, from %s on", err, w.c.Position(), before)
+	}
+}

@@ -52,9 +52,11 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
-	// mixed is set permanently once [DB.Mixed] finds that the database file was replaced while the old WAL
-	// stayed in place.
-	mixed     atomic.Bool
+	// mixed is set permanently once [DB.Mixed] has reported true.
+	mixed atomic.Bool
+	// walGone is set permanently once Mixed finds that the WAL has left its path before any other database file
+	// appeared. No client can combine that WAL with a later file.
+	walGone   atomic.Bool
 	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
 
 	mu struct {

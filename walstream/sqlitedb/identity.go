@@ -61,18 +61,23 @@ func (db *DB) Replaced() (bool, error) {
 	return !same, nil
 }
 
-// Mixed reports whether the database file was replaced while the old WAL stayed in place. A client that opens
-// the path would then combine pages of the new file with pages from the old WAL. Once Mixed has reported true,
-// it keeps doing so even after the WAL is removed, because such a client may already have committed.
+// Mixed reports whether the database file was replaced while the old WAL may still have been in place. A client
+// that opens the path then combines pages of the new file with pages from the old WAL.
+//
+// A missing WAL does not rule this out, because such a client deletes the WAL when it closes. A replaced file
+// therefore counts as mixed unless an earlier call found both the database file and the WAL gone. Once Mixed
+// has reported true, it keeps doing so.
 func (db *DB) Mixed() bool {
-	if db.mixed.Load() {
-		return true
-	}
-	if same, err := sameFile(db.path, db.main); same || err != nil {
-		return false
-	}
-	if same, err := sameFile(db.walPath(), db.wal); same && err == nil {
-		db.mixed.Store(true)
+	if !db.mixed.Load() && !db.walGone.Load() && !db.AtPath() {
+		// Check the WAL first, so that a WAL found missing was already gone when the database file is checked.
+		walThere, walErr := sameFile(db.walPath(), db.wal)
+		same, err := sameFile(db.path, db.main)
+		switch {
+		case !same && err == nil:
+			db.mixed.Store(true)
+		case errors.Is(err, fs.ErrNotExist) && !walThere && (walErr == nil || errors.Is(walErr, fs.ErrNotExist)):
+			db.walGone.Store(true)
+		}
 	}
 	return db.mixed.Load()
 }
@@ -115,9 +120,10 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Record now whether the new database file lies next to the old WAL. Once the WAL is removed, Mixed can no
-	// longer detect that.
+	// Let Mixed observe the path before and after the removal. If no new database file has appeared by the end,
+	// the commits in the old WAL remain usable.
 	db.Mixed()
+	defer db.Mixed()
 	err := removeOpen(db.shmPath(), db.shm)
 	// An empty file at the path means that an application is creating a new database there. Its SQLite library
 	// then deletes the previous database's WAL itself, and fails with an I/O error if we delete the WAL at the
