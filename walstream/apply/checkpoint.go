@@ -228,6 +228,9 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 // leaves room for the current workload, so that the file need not regrow after each restart. A file that grew
 // unusually large, because of a long-running reader or a large transaction, is truncated.
 func (r *Replica) walSizeLimit() int64 {
+	if r.apply.w.Header().MaxFrame == 0 {
+		return r.c.KeepWAL // an empty WAL does not show how much room the workload needs
+	}
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
 }

@@ -234,8 +234,7 @@ func (c *Capture) shrinkWALLocked(ctx context.Context, h sqlitefile.IndexHeader)
 }
 
 // truncateWAL tries to restart the WAL and truncate its file, if the file is too large. It does not wait for
-// readers, and leaves a WAL without frames alone. The caller must hold the write lock, which truncateWAL may
-// release. All frames must be checkpointed.
+// readers. The caller must hold the write lock, which truncateWAL may release. All frames must be checkpointed.
 func (c *Capture) truncateWAL(ctx context.Context) error {
 	if size, err := c.db.WALBytes(); size <= maxIdleWALBytes || err != nil {
 		return err

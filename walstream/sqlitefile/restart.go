@@ -14,9 +14,10 @@ import (
 )
 
 // Restart resets the WAL so that the next transaction starts at its first frame. If the WAL is already empty,
-// it does nothing and returns true. It returns false if the WAL is not fully checkpointed or a reader still
-// needs it. Until ctx is done, it waits for a running checkpoint and for readers that hold read locks 1 to 4.
-// As long as nothing is appended, new readers use read lock 0, which does not block a restart.
+// it only truncates an oversized file and returns true. It returns false if the WAL is not fully checkpointed
+// or a reader still needs it. Until ctx is done, it waits for a running checkpoint and for readers that hold
+// read locks 1 to 4. As long as nothing is appended, new readers use read lock 0, which does not block a
+// restart.
 //
 // The caller must hold the write lock, have synced the database file and have no transaction in progress. The
 // keep argument is a size in bytes: a longer -wal file is truncated to zero.
@@ -29,7 +30,7 @@ func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error)
 		return false, errors.New("restart WAL: write lock not held, or in a transaction")
 	}
 	if w.hdr.MaxFrame == 0 {
-		return true, nil
+		return true, w.truncateWAL(keep) // a rolled-back transaction can leave a large file
 	}
 	// Take the checkpoint lock, so that no checkpoint is running while the WAL restarts. In older SQLite
 	// versions, a running checkpoint could miss the restart and mistake the new frames for the old ones.

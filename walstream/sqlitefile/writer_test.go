@@ -455,3 +455,32 @@ func TestWriterMisuse(t *testing.T) {
 		t.Fatalf("a page beyond the end: %v", err)
 	}
 }
+
+// Restart truncates an oversized -wal file that has no committed frames, as a large rolled-back transaction
+// leaves it.
+func TestRestartTruncatesEmptyWAL(t *testing.T) {
+	f := openFiles(t, "4096")
+	f.exec(t, "pragma wal_checkpoint(truncate)")
+	f.shell(t, "pragma cache_size=10; begin; insert into t values(1, zeroblob(1000000)); rollback;")
+	size := func() int64 {
+		st, err := f.wal.Stat()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return st.Size()
+	}
+	w := f.writer(t)
+	if w.Header().MaxFrame != 0 || size() < 500000 {
+		t.Fatalf("%d frames in %d bytes", w.Header().MaxFrame, size())
+	}
+	if done, err := w.Restart(t.Context(), 100000); err != nil || !done || size() != 0 {
+		t.Fatalf("done %v, %d bytes: %v", done, size(), err)
+	}
+	if err := w.Release(); err != nil {
+		t.Fatal(err)
+	}
+	f.exec(t, "insert into t values(2, 'two')")
+	if got := f.shell(t, "select v from t;"); got != "two" {
+		t.Errorf("got %q", got)
+	}
+}
