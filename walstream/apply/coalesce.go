@@ -93,6 +93,7 @@ func (c *coalescer) mergeHeader(h *walstream.Header) error {
 		return fmt.Errorf("%w: %s at %s after %s at %s", ErrNotOneLine, h.Database, h.Pre, c.header.Database, c.header.Post)
 	}
 	c.header.Post, c.header.Time = h.Post, h.Time
+	c.header.Uncounted = c.header.Uncounted || h.Uncounted
 	if h.Kind == walstream.KindEpoch {
 		return nil
 	}

@@ -185,3 +185,12 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 		}
 	}
 }
+
+// The merged transaction has an unknown number of commits if any of its inputs has.
+func TestCoalesceKeepsUncounted(t *testing.T) {
+	txns := script(words("=1", "1a"), words("=1", "1b"), words("=1", "1c"))
+	txns[1].Uncounted = true
+	if all, err := apply.Coalesce(seq(txns...), 0); err != nil || !all.Uncounted {
+		t.Errorf("got %+v, %v", all, err)
+	}
+}
