@@ -41,7 +41,7 @@ func (r *Replica) Record() Record {
 }
 
 // Recorded returns the record that the state file holds for the database at path, which this process must not
-// have open. A missing file is not an error. If either file is missing, the record has no position.
+// have open. A missing file is not an error. If either file is missing, the record is zero.
 func Recorded(statePath, path string) (Record, error) {
 	if _, err := os.Stat(statePath); err != nil {
 		return Record{}, ignoreAbsent(err)
@@ -51,7 +51,10 @@ func Recorded(statePath, path string) (Record, error) {
 		return Record{}, err
 	}
 	id, err := identify(path)
-	return s.last.record(id), ignoreAbsent(err)
+	if err != nil {
+		return Record{}, ignoreAbsent(err)
+	}
+	return s.last.record(id), nil
 }
 
 func ignoreAbsent(err error) error {
