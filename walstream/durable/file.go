@@ -66,7 +66,9 @@ func writeTemp(path string, data []byte, perm fs.FileMode) (name string, err err
 		return "", err
 	}
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), "."+base+".") || !strings.HasSuffix(e.Name(), ".tmp") {
+		// The random part has only digits. Anything else belongs to a file with a longer name, such as base.json.
+		rest, ok := strings.CutPrefix(e.Name(), "."+base+".")
+		if !ok || strings.TrimLeft(rest, "0123456789") != ".tmp" {
 			continue
 		}
 		if err := os.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {

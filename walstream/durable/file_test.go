@@ -112,3 +112,15 @@ func TestWriteJSONAndMkdirAll(t *testing.T) {
 		t.Error("a file is taken for a directory")
 	}
 }
+
+// Writing "a" does not remove the temporary file of a concurrent write to "a.json".
+func TestWriteFileSparesOtherTemporaryFiles(t *testing.T) {
+	dir := t.TempDir()
+	other := write(t, filepath.Join(dir, ".a.json.123.tmp"))
+	if err := durable.Replace(filepath.Join(dir, "a"), nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(other); err != nil {
+		t.Error(err)
+	}
+}
