@@ -35,7 +35,11 @@ func ReadJSON(path string, version int, v any) error {
 	if err := json.Unmarshal(text, &head); err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
-	if head.Version != version {
+	if head.Version < version {
+		return fmt.Errorf("read %s: format version is %d or missing, expected %d; the file may be damaged", path,
+			head.Version, version)
+	}
+	if head.Version > version {
 		return fmt.Errorf("read %s: written by a newer lsnode (format version %d, supported up to %d); upgrade this node", path,
 			head.Version, version)
 	}
