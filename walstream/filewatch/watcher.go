@@ -87,6 +87,9 @@ func NewWatcher() (*Watcher, error) {
 func (w *Watcher) open() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if w.mu.closed {
+		return fmt.Errorf("open inotify: %w", os.ErrClosed)
+	}
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
 		return fmt.Errorf("open inotify: %w", err)

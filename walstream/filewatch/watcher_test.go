@@ -130,3 +130,14 @@ func TestWatcherToldOnce(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A retry that races with Close does not open a descriptor, which nothing would close.
+func TestOpenAfterClose(t *testing.T) {
+	w := &Watcher{fd: -1, done: make(chan struct{})}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.open(); err == nil || !w.Deaf() {
+		t.Errorf("a closed Watcher opened a descriptor: %v", err)
+	}
+}
