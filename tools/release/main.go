@@ -107,7 +107,11 @@ func newRelease(args []string) (*release, error) {
 			return nil, err
 		}
 	}
-	if entries, err := os.ReadDir(r.dir); err == nil && len(entries) > 0 && !r.ours() {
+	entries, err := os.ReadDir(r.dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("read the output directory: %w; specify an empty or new directory", err)
+	}
+	if len(entries) > 0 && !r.ours(entries) {
 		return nil, fmt.Errorf("%s contains files that are not a release; specify an empty or new directory", r.dir)
 	}
 	if err := errors.Join(os.RemoveAll(r.dir), os.MkdirAll(r.dir, 0o755)); err != nil {
@@ -116,11 +120,26 @@ func newRelease(args []string) (*release, error) {
 	return r, r.date()
 }
 
-// ours reports whether the output directory looks like the output of an earlier run, that is, whether it has an
-// entry named "image".
-func (r *release) ours() bool {
-	_, err := os.Stat(filepath.Join(r.dir, "image"))
-	return err == nil
+// These patterns match the names that a run creates in the output directory and in its subdirectory "image".
+var (
+	outputName = regexp.MustCompile(`^(image|SHA256SUMS|hosts\.sh|lsnode[_-].+\.(tar\.gz|deb|rpm|cdx\.json))$`)
+	imageName  = regexp.MustCompile(`^(amd64|arm64|texts|empty|ca-certificates\.crt)$`)
+)
+
+// ours reports whether the output directory, which has the given entries, holds only the output of an earlier
+// run. That run may have been interrupted.
+func (r *release) ours(entries []os.DirEntry) bool {
+	image, err := os.ReadDir(filepath.Join(r.dir, "image"))
+	return err == nil && allMatch(entries, outputName) && allMatch(image, imageName)
+}
+
+func allMatch(entries []os.DirEntry, name *regexp.Regexp) bool {
+	for _, e := range entries {
+		if !name.MatchString(e.Name()) {
+			return false
+		}
+	}
+	return true
 }
 
 // date sets r.commit and r.time from Git's HEAD commit. The environment variable SOURCE_DATE_EPOCH, if set,

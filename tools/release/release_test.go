@@ -241,3 +241,34 @@ func command(t *testing.T, argv ...string) string {
 	}
 	return string(out)
 }
+
+// newRelease empties the output of an earlier run, and refuses to delete anything else.
+func TestOutputDirectory(t *testing.T) {
+	t.Setenv("SOURCE_DATE_EPOCH", "1")
+	for _, c := range []struct {
+		files   []string
+		emptied bool
+	}{
+		{[]string{"out"}, false},
+		{[]string{"out/image"}, false},
+		{[]string{"out/image/photo.jpg"}, false},
+		{[]string{"out/image/amd64/lsnode", "out/notes.txt"}, false},
+		{[]string{"out/image/amd64/lsnode"}, true},
+		{[]string{"out/image/texts/LICENSE", "out/image/ca-certificates.crt", "out/SHA256SUMS", "out/hosts.sh",
+			"out/lsnode_1.0.0_linux_arm64.tar.gz", "out/lsnode_1.0.0_linux_arm64.cdx.json",
+			"out/lsnode_1.0.0_arm64.deb", "out/lsnode-1.0.0-1.aarch64.rpm"}, true},
+	} {
+		dir := t.TempDir()
+		for _, name := range c.files {
+			path := filepath.Join(dir, name)
+			if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, nil, 0o644)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, err := newRelease([]string{"v1.0.0", filepath.Join(dir, "out")})
+		st, statErr := os.Stat(filepath.Join(dir, c.files[0]))
+		if kept := statErr == nil && !st.IsDir(); kept == c.emptied || (err == nil) != c.emptied {
+			t.Errorf("%v: kept %v, error %v", c.files, kept, err)
+		}
+	}
+}
