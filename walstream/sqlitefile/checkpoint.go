@@ -196,7 +196,8 @@ func (c *checkpointer) run() error {
 // is in the range (c.from, c.to], and omits those beyond the end of the database. A page with a frame after
 // c.to can be skipped, because new readers get the page from that frame.
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
-	pages := make([]pageFrame, 0, c.header.MaxFrame-c.from)
+	// Limit the initial capacity, because a damaged header can claim billions of frames.
+	pages := make([]pageFrame, 0, min(c.header.MaxFrame-c.from, 1<<16))
 	for frame := c.from + 1; frame <= c.header.MaxFrame; frame++ {
 		no := c.Index.PageNo(frame)
 		if no == 0 {

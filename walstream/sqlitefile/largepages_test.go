@@ -1,8 +1,10 @@
 package sqlitefile
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 )
 
@@ -52,5 +54,27 @@ func TestIndexWithLargePages(t *testing.T) {
 		if err := x.Close(); err != nil {
 			t.Errorf("%s pages: %v", name, err)
 		}
+	}
+}
+
+// A wal-index header that claims frames that do not exist does not make a checkpoint allocate memory for them.
+func TestCheckpointOfMissingFrames(t *testing.T) {
+	shm, err := os.Create(filepath.Join(t.TempDir(), "app.db-shm"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer shm.Close()
+	index, err := MapIndex(shm)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer index.Close()
+	c := checkpointer{Files: Files{Index: index}, header: IndexHeader{MaxFrame: 1 << 25}}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err = c.pagesToCopy()
+	runtime.ReadMemStats(&after)
+	if n := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, errIndexDamaged) || n > 64<<20 {
+		t.Errorf("allocated %d bytes: %v", n, err)
 	}
 }
