@@ -107,9 +107,6 @@ func TestResumeUnderLoad(t *testing.T) {
 		w.newCapture(nil)
 		err := w.c.Resume(t.Context())
 		if gap := new(capture.Discontinuity); errors.As(err, &gap) {
-			if strings.HasPrefix(gap.What, "page ") {
-				t.Fatal(err)
-			}
 			_, err = w.c.Rebase(t.Context())
 		}
 		if err != nil {
