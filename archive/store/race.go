@@ -75,6 +75,11 @@ func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil
 	}
+	// Start with a read. The S3 store needs one response to detect Google Cloud Storage under a custom host
+	// name, whose conditional writes use other headers.
+	if err := sweepProbes(ctx, s); err != nil {
+		return fmt.Errorf("probe %s: %w", s.URL(), err)
+	}
 	began := time.Now().UTC().Format(probeTime)
 	var keys []string
 	errs := make([]error, races)

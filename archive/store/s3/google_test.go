@@ -169,3 +169,15 @@ func TestCloudStorage(t *testing.T) {
 		return first, second
 	}, storetest.Options{Large: 6 << 20})
 }
+
+// CheckRace passes even if it sends the store's first request, before the server is known to be Google's.
+func TestCloudStorageRaceFirst(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	fake := httptest.NewServer(&cloudStorage{objects: map[string]cloudObject{}})
+	defer fake.Close()
+	if err := store.CheckRace(t.Context(), open(t, options(fake.URL))); err != nil {
+		t.Error(err)
+	}
+}

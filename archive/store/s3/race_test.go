@@ -37,6 +37,10 @@ func (h *earlyCheckServer) conditionMet(r *http.Request) bool {
 }
 
 func (h *earlyCheckServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet {
+		_, _ = io.WriteString(w, "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>")
+		return
+	}
 	if r.Method != http.MethodPut {
 		w.WriteHeader(http.StatusNoContent)
 		return
