@@ -103,16 +103,14 @@ func CheckRace(ctx context.Context, s Store) error {
 func race(ctx context.Context, s Store, key string) error {
 	version := ""
 	for _, condition := range []string{"If-None-Match: *", "If-Match and one ETag"} {
-		both := withBarrier(ctx, 2)
-		var versions [2]string
-		var errs [2]error
-		var all sync.WaitGroup
-		for i := range errs {
-			content := make([]byte, raceBodySize)
-			rand.Read(content) // never returns an error
-			all.Go(func() { versions[i], errs[i] = s.Replace(both, key, version, content, nil) })
+		versions, errs := replaceTwice(ctx, s, key, version)
+		// A race in which the store throttles both writes proves nothing, so repeat it once after a pause.
+		if busy := new(BusyError); errors.As(errs[0], &busy) && errors.As(errs[1], &busy) {
+			if err := Pause(ctx, 2*time.Second); err != nil { // at least one second
+				return err
+			}
+			versions, errs = replaceTwice(ctx, s, key, version)
 		}
-		all.Wait()
 		if errs[0] == nil && errs[1] == nil {
 			return fmt.Errorf("two concurrent PUTs with %s both succeeded (a known bug in Versity S3 Gateway before 1.8.0): %w",
 				condition, ErrUnconditional)
@@ -138,4 +136,17 @@ func race(ctx context.Context, s Store, key string) error {
 		}
 	}
 	return nil
+}
+
+// replaceTwice sends two overlapping writes that both replace the given version, and returns their results.
+func replaceTwice(ctx context.Context, s Store, key, version string) (versions [2]string, errs [2]error) {
+	both := withBarrier(ctx, 2)
+	var all sync.WaitGroup
+	for i := range errs {
+		content := make([]byte, raceBodySize)
+		rand.Read(content) // never returns an error
+		all.Go(func() { versions[i], errs[i] = s.Replace(both, key, version, content, nil) })
+	}
+	all.Wait()
+	return versions, errs
 }

@@ -1,0 +1,43 @@
+package store_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lsnode/lsnode/archive/store"
+)
+
+// throttledStore rejects writes to a key for a second after the key was created. It ignores the version in all
+// later writes.
+type throttledStore struct {
+	store.Store
+	mu      sync.Mutex
+	created map[string]time.Time
+}
+
+func (s *throttledStore) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if version == "" {
+		s.created[key] = time.Now()
+		return s.Store.Replace(ctx, key, version, content, meta)
+	}
+	if time.Since(s.created[key]) < time.Second {
+		return "", &store.BusyError{Err: errors.New("slow down")}
+	}
+	return "next", nil
+}
+
+// CheckRace repeats a race in which both writes were throttled, because that race proves nothing.
+func TestRaceBothThrottled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &throttledStore{Store: store.NewMemory(nil), created: map[string]time.Time{}}
+		if err := store.CheckRace(t.Context(), s); !errors.Is(err, store.ErrUnconditional) {
+			t.Errorf("got %v, want ErrUnconditional", err)
+		}
+	})
+}
