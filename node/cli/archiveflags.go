@@ -195,7 +195,7 @@ func parseDestinations(urls []string, options open.Options) (places []restore.Pl
 	for _, url := range urls {
 		at, err := open.Parse(url)
 		if err != nil {
-			return nil, usagef("read URL %s: %w", url, err)
+			return nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 		}
 		places = append(places, restore.Place{URL: at.String(),
 			Open: func(ctx context.Context) (store.Store, error) { return at.Open(ctx, options) }})

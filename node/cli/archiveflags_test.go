@@ -65,3 +65,17 @@ func TestArchiveWithoutURL(t *testing.T) {
 		})
 	}
 }
+
+// The error for an archive URL that contains a secret does not repeat the secret.
+func TestURLErrorOmitsSecret(t *testing.T) {
+	const url = "s3://key:SESAME@bucket/app"
+	out := filepath.Join(t.TempDir(), "out.db")
+	for _, args := range [][]string{{url}, {"--archive", url, "app"}, {"--follow", url}} {
+		var text strings.Builder
+		a := &app{ctx: t.Context(), out: &text, err: &text, settings: &settings{}}
+		code := a.main(append([]string{"restore", "-o", out}, args...))
+		if got := text.String(); code != 2 || !strings.Contains(got, "credentials") || strings.Contains(got, "SESAME") {
+			t.Errorf("%v: exit status %d: %s", args, code, got)
+		}
+	}
+}

@@ -72,7 +72,7 @@ func (c *restoreCmd) followSources(a *app, options open.Options) (name string, a
 	if c.URL != "" && (len(urls) == 0 || !walstream.ValidName(c.URL)) {
 		at, err := open.Parse(c.URL)
 		if err != nil {
-			return "", nil, usagef("read URL %s: %w", c.URL, err)
+			return "", nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 		}
 		_, name := at.Split()
 		return cmp.Or(name, "replica"), []livecopy.Place{{URL: at.String(),

@@ -42,7 +42,7 @@ func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*res
 func resolveLocation(ctx context.Context, raw string, options open.Options) (*archiveLocation, error) {
 	at, err := open.Parse(raw)
 	if err != nil {
-		return nil, usagef("read URL %s: %w", raw, err)
+		return nil, usagef("%w", err) // Omit the URL: it may contain a secret.
 	}
 	p := &archiveLocation{url: at.String()}
 	if above, name := at.Split(); walstream.ValidName(name) {
