@@ -164,6 +164,9 @@ func (s *planner) proveBy(at time.Time) {
 func (s *planner) proved(txid walstream.TXID, now time.Time) {
 	s.proven = Proof{TXID: txid, At: now.UTC()}
 	s.proveAt, s.healWait = now.Add(proveIdle), 0
+	if s.archived.TXID > txid { // An upload finished during the check.
+		s.proveBy(now.Add(proveAfter))
+	}
 	if s.archived.IsZero() && !s.renewAt().After(now) {
 		// The idle database's snapshot is old and must be renewed. That needs the last archived position, which
 		// is not known yet. Act as if there was a commit: that schedules an upload job, which looks up the
