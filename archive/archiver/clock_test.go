@@ -113,3 +113,24 @@ func TestToldByAClockAhead(t *testing.T) {
 		t.Errorf("removable: %v, void: %v; want the range to be decided on anew", ranges, void)
 	}
 }
+
+// After a repair, the test restore that confirms it becomes overdue relative to the repair, and not to the
+// start of the term.
+func TestRetestNotOverdue(t *testing.T) {
+	p, began := sweepPolicy(), time.Now()
+	p.Test = 24 * time.Hour
+	s := newPlanner(p, Report{Epoch: 1, TXID: 9}, began)
+	now := began.Add(30 * p.Test)
+	s.proved(9, now)
+	s.tests.passed(Proof{TXID: 9, At: now.Add(-p.Test)})
+	s.tests.failed(now, true)
+	s.tests.healed(now)
+	if err := s.expired(now); err != nil {
+		t.Errorf("right after the repair: %v", err)
+	}
+	now = now.Add(3 * p.Test)
+	s.proved(9, now)
+	if s.expired(now) == nil {
+		t.Error("the test restore never becomes overdue")
+	}
+}

@@ -58,16 +58,18 @@ func (p Proof) worthReporting(lastReport Proof) bool {
 }
 
 // expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If no
-// time of a success is recorded for one of them, its interval counts from the creation of the planner.
+// time of a success is recorded for one of them, its interval counts from the creation of the planner. The
+// test restore that confirms a repair counts from that repair.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {
 		return nil
 	}
-	for _, p := range []*Proof{&r.Proven, &r.Tested} {
-		if p.At.IsZero() {
-			p.At = s.began
-		}
+	if r.Proven.At.IsZero() {
+		r.Proven.At = s.began
+	}
+	if r.Tested.At.IsZero() {
+		r.Tested.At = later(s.began, s.tests.cleared)
 	}
 	return r.Expired(s.policy, s.began, now)
 }

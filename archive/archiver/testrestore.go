@@ -22,6 +22,7 @@ type testState struct {
 	// last is the last successful test restore, possibly under an earlier primary. If a later test finds
 	// damage, the repair snapshot clears the field last.At, so that another test runs soon.
 	last    Proof
+	cleared time.Time     // when a repair snapshot cleared last.At; zero if none did
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since
@@ -64,6 +65,7 @@ func (t *testState) failed(now time.Time, damaged bool) {
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}
+		t.cleared = now
 	}
 }
 
