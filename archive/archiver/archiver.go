@@ -421,7 +421,10 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	done := make(chan error, 1)
 	d.snapshotWaiters = append(d.snapshotWaiters, done)
 	now := time.Now()
-	d.plan.wantSnapshot(a.cfg.Log.Last(name).TXID, now)
+	last := a.cfg.Log.Last(name).TXID
+	// A pending request may be waiting for the next commit, which may never come. This snapshot replaces it.
+	d.plan.wantedTXID = min(d.plan.wantedTXID, last)
+	d.plan.wantSnapshot(last, now)
 	a.scheduleLocked(d, now)
 	a.mu.Unlock()
 	a.wakeUp()

@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -137,6 +138,24 @@ func TestLostForGood(t *testing.T) {
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		if err := w.archiver.Status(testDB).Err; err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// Snapshot does not wait for another commit if a compaction has requested a snapshot after the next commit.
+func TestSnapshotOfIdleAfterLoss(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.newTerm(testPolicy())
+		w.run(time.Second, 300*time.Millisecond)
+		ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+		defer cancel()
+		if _, err := w.archiver.Snapshot(ctx, testDB); err != nil {
+			w.t.Fatal(err)
+		}
+		// A compaction makes this request if it finds a segment lost and the last snapshot is up to date.
+		w.archiver.update(w.archiver.databases[testDB], func(p *planner, now time.Time) { p.wantSnapshot(w.pos.TXID+1, now) })
+		if pos, err := w.archiver.Snapshot(ctx, testDB); err != nil || pos.TXID != w.pos.TXID {
+			w.t.Errorf("snapshot at %s, %v", pos, err)
 		}
 	})
 }
