@@ -24,7 +24,8 @@ type epochFolder struct {
 }
 
 // listFolders lists the objects in each folder of a database, in epoch order. It skips folders whose manifest
-// is missing or cannot be decrypted.
+// is missing or cannot be decrypted. If a manifest is corrupt, it omits that folder and all older ones, because
+// it cannot tell which of them a restore needs.
 func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -38,11 +39,15 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 		if errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrSealed) {
 			continue
 		}
-		if err != nil {
-			return nil, err
-		}
 		f := &epochFolder{}
-		if f.Epoch, err = layout.DecodeEpoch(text, db, epoch); err != nil {
+		if err == nil {
+			f.Epoch, err = layout.DecodeEpoch(text, db, epoch)
+		}
+		if errors.Is(err, store.ErrDamaged) || errors.Is(err, layout.ErrManifest) {
+			folders = nil
+			continue
+		}
+		if err != nil {
 			return nil, fmt.Errorf("%s: %w", termDir.Manifest(), err)
 		}
 		for _, l := range layout.Levels() {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lsnode/lsnode/archive/archivetest"
 	"github.com/lsnode/lsnode/archive/layout"
 	"github.com/lsnode/lsnode/archive/store"
 )
@@ -119,4 +120,19 @@ func TestKeptWithoutDelete(t *testing.T) {
 			w.t.Errorf("%d objects are left of %d once they may be deleted", left, all)
 		}
 	})
+}
+
+// A corrupt manifest does not stop retention in newer folders. Its folder and the older ones are left alone.
+func TestSweepWithCorruptManifest(t *testing.T) {
+	st := store.NewMemory(nil)
+	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nepoch 2 parent 1 branch 1\nraw 2-3\nepoch 3 parent 2 branch 3\nraw 4-5\nsnapshot 5")
+	st.Corrupt(layout.EpochFolder("app", 2, false).Manifest(), []byte("{"))
+	folders, err := listFolders(t.Context(), st, "app")
+	if err != nil {
+		t.Fatal(err)
+	}
+	ranges, _ := sweepable(sweepPolicy(), folders, time.Now().AddDate(1, 0, 0))
+	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r Range) bool { return r.Epoch != 3 }) {
+		t.Errorf("expired: %+v, want only objects of epoch 3", ranges)
+	}
 }
