@@ -290,7 +290,8 @@ func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []
 //
 // On a conflict, write rereads cluster.json, because an earlier attempt may have succeeded and lost its
 // response. If the write was meant to change the owning cluster, and cluster.json already has the new cluster's
-// ID and HMAC, write returns nil.
+// ID and HMAC, write returns nil. However, if the write was also meant to record an epoch, the error wraps
+// [store.ErrChanged]: another primary of the cluster may have written the record, so the caller must check it.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {
@@ -320,6 +321,9 @@ func write(ctx context.Context, s store.Store, old, next Owner) error {
 		return fmt.Errorf("write %s of archive %s: %w", layout.ClusterKey, s.URL(), err)
 	}
 	if now.Cluster == next.Cluster && (hmac.Equal(now.proof, next.proof) || hmac.Equal(now.also, next.proof)) {
+		if next.Epoch != 0 {
+			return fmt.Errorf("write %s of archive %s: %w", layout.ClusterKey, s.URL(), err)
+		}
 		return nil
 	}
 	return &ForeignError{URL: s.URL(), Cluster: now.Cluster, Self: next.Cluster}

@@ -152,3 +152,31 @@ func content(t *testing.T, s store.Store) string {
 	}
 	return string(text)
 }
+
+// racedStore calls rival just before the first write of cluster.json.
+type racedStore struct {
+	store.Store
+	rival func()
+}
+
+func (s *racedStore) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
+	if key == layout.ClusterKey && s.rival != nil {
+		s.rival()
+		s.rival = nil
+	}
+	return s.Store.Replace(ctx, key, version, content, meta)
+}
+
+// A primary records its epoch even if another primary of its cluster wins the race for an unowned archive.
+func TestClaimForEpochLosesRace(t *testing.T) {
+	m := store.NewMemory(nil)
+	claim := func(s store.Store, epoch uint64) {
+		if err := owner.ClaimForEpoch(t.Context(), s, "a", 1, epoch, nil, owner.Expect{}, keyA); err != nil {
+			t.Fatal(err)
+		}
+	}
+	claim(&racedStore{m, func() { claim(m, 1) }}, 2)
+	if o, err := owner.Read(t.Context(), m); err != nil || o.Epoch != 2 {
+		t.Errorf("recorded epoch %d, %v; want 2", o.Epoch, err)
+	}
+}
