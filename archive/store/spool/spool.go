@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -29,9 +30,9 @@ func Open(s store.Store, dir string) (*Store, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}
-	partial, err := filepath.Glob(filepath.Join(dir, "*", "part-*")) // partial files left by a crash
+	partial, err := fs.Glob(os.DirFS(dir), "*/part-*") // partial files left by a crash
 	for _, path := range partial {
-		err = errors.Join(err, os.Remove(path))
+		err = errors.Join(err, os.Remove(filepath.Join(dir, path)))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)

@@ -146,3 +146,10 @@ func TestCorruptDescription(t *testing.T) {
 		t.Errorf("read %q from the cache", got)
 	}
 }
+
+// The path of the cache directory may contain characters that are special in patterns.
+func TestPatternInPath(t *testing.T) {
+	if _, err := spool.Open(store.NewMemory(nil), filepath.Join(t.TempDir(), "data[")); err != nil {
+		t.Error(err)
+	}
+}

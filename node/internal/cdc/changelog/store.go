@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -109,12 +110,13 @@ func (l *store) path(no uint64) string {
 // openStore opens the change log in dir. It returns io.EOF if there is none.
 func openStore(dir string) (_ *store, err error) {
 	l := &store{dir: dir}
-	names, err := filepath.Glob(filepath.Join(dir, "*"+segmentSuffix))
+	names, err := fs.Glob(os.DirFS(dir), "*"+segmentSuffix)
 	if err != nil {
 		return nil, err
 	}
 	slices.Sort(names)
 	for _, name := range names {
+		name = filepath.Join(dir, name)
 		f := &segment{}
 		if _, err := fmt.Sscanf(filepath.Base(name), "%x", &f.no); err != nil {
 			return nil, fmt.Errorf("open change log: unexpected file %s", name)
