@@ -110,8 +110,12 @@ func isConnLost(err error) bool {
 		return false
 	}
 	var network net.Error
+	// The caller's expired deadline also implements net.Error, but the connection is still usable.
+	if errors.As(err, &network) && network != context.DeadlineExceeded {
+		return true
+	}
 	return errors.Is(err, sftp.ErrSSHFxConnectionLost) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) || errors.As(err, &network)
+		errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed)
 }
 
 // isLocalError reports whether err comes from SSH keys, authentication or host verification (a trustError), or
