@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/agent"
@@ -44,7 +45,7 @@ func (o Options) loadKeys() (*keys, error) {
 		return k, nil
 	}
 	if socket := os.Getenv("SSH_AUTH_SOCK"); socket != "" {
-		if err := k.loadAgent(socket); err != nil {
+		if err := k.loadAgent(socket, o.Timeout); err != nil {
 			k.unusable = append(k.unusable, fmt.Sprintf("the agent at %s (%v)", socket, err))
 		}
 	}
@@ -62,13 +63,13 @@ func (o Options) loadKeys() (*keys, error) {
 	return k, nil
 }
 
-// loadAgent adds the keys of the SSH agent that listens on socket.
-func (k *keys) loadAgent(socket string) (err error) {
+// loadAgent adds the keys of the SSH agent that listens on socket. The timeout limits each wait for the agent.
+func (k *keys) loadAgent(socket string, timeout time.Duration) (err error) {
 	if k.agent, err = net.Dial("unix", socket); err != nil {
 		k.agent = nil
 		return err
 	}
-	signers, err := agent.NewClient(k.agent).Signers()
+	signers, err := agent.NewClient(&timeoutConn{k.agent, timeout}).Signers()
 	if err != nil {
 		return err
 	}
