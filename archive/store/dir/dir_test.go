@@ -1,6 +1,7 @@
 package dir_test
 
 import (
+	"os"
 	"testing"
 
 	"github.com/lsnode/lsnode/archive/store"
@@ -27,4 +28,17 @@ func open(t *testing.T, path string) *dir.Store {
 		t.Fatal(err)
 	}
 	return s
+}
+
+// Repeated checks of a store do not leave more and more lock files.
+func TestChecksShareLockFile(t *testing.T) {
+	path := t.TempDir()
+	for range 2 {
+		if err := store.Check(t.Context(), open(t, path)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if locks, err := os.ReadDir(path + "/~lsnode/lock"); err != nil || len(locks) != 1 {
+		t.Errorf("lock files: %v, %v", locks, err)
+	}
 }

@@ -37,7 +37,12 @@ func sweep(root *os.Root) error {
 // lock takes a file lock that covers all keys with the same first path segment as key. It excludes other
 // writers in any process, until unlock is called or this process exits. The lock file is never removed.
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
-	first, _, _ := strings.Cut(key, "/")
+	first, _, nested := strings.Cut(key, "/")
+	// Each store.Check writes an object with a new name. Those objects share one lock, so that lock files do
+	// not accumulate.
+	if !nested && strings.HasPrefix(first, "lsnode-check-") {
+		first = "lsnode-check"
+	}
 	f, err := w.root.OpenFile(path.Join(lockDir, first), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, classify(err)
