@@ -67,8 +67,8 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	// listed holds the keys of the archive voter's objects that the last cleanup found. The next cleanup may
-	// delete only these objects. Guarded by mu.
+	// listed holds the keys of the archive voter's objects that the last cleanup found unreferenced. The next
+	// cleanup may delete only these objects. Guarded by mu.
 	listed []string
 
 	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
@@ -158,8 +158,8 @@ const sweepInterval = 2 * time.Minute
 // third vote) no longer needs. It runs at most once per sweepInterval for a given voter. The argument lists the
 // commits that the voter stores now.
 //
-// An object is deleted only if the previous sweep already saw it. Recent uploads therefore stay available to a
-// running restore.
+// An object is deleted only if the previous sweep already saw it unreferenced. Recent uploads and recently
+// dropped commits therefore stay available to a running restore.
 //
 // That delay also protects the uploads of a later primary. This node's term ends soon after another primary
 // takes over, so it cannot sweep twice after those uploads.
@@ -181,6 +181,8 @@ func (h *termState) sweep(held archivevoter.Held) {
 		}
 		if err == nil {
 			listed, err = listVoterObjects(ctx, st, builder.Voter())
+			referenced := voterlog.Referenced(held)
+			listed = slices.DeleteFunc(listed, func(key string) bool { return referenced[key] })
 		}
 		if err != nil && ctx.Err() == nil {
 			h.Shared.Logger.Info("cannot remove obsolete archive voter objects", "error", err)
