@@ -81,6 +81,7 @@ func (a *Archives) recordEvent(e archiver.Event) {
 		a.Shared.Events.Add(events.Event{Type: events.Archive, Change: events.ChangeSnapshot, Database: e.Database})
 	case archiver.KindDelete:
 		counts.ArchiveDeletes.Add(float64(e.Objects))
+		return
 	case archiver.KindError:
 		counts.ArchiveErrors.Inc()
 		return

@@ -41,7 +41,7 @@ type Database struct {
 	ArchiveDeletes     Counter // objects deleted from the archive
 	ArchiveErrors      Counter // archive jobs that failed and will be retried, and detections of damage in the archive
 	ArchivePages       Counter // pages read from the database for the archive
-	ArchivedAt         Gauge   // Unix time of the last successful write to, or deletion from, the archive
+	ArchivedAt         Gauge   // Unix time of the last successful write to the archive
 	Checkpoints        Counter // Background WAL checkpoints run by this node.
 	CheckpointTime     Counter // Seconds spent in background WAL checkpoints run by this node.
 	HoldTime           Counter // seconds that writers were blocked so that the WAL could restart
