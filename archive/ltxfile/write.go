@@ -94,29 +94,24 @@ func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Clos
 // Snapshot builds an LTX file that holds an entire database. It calls the read callback for each page, except
 // SQLite's lock-byte page. The callback must return page 1 without the read-only flag that lsnode may have set
 // in the database header. A large snapshot spills to a temporary file in dir.
-func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (_ *File, err error) {
+func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (*File, error) {
 	w, err := newWriter(dir, h)
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, w.abort())
-		}
-	}()
 	data, skip := make([]byte, h.PageSize), sqlitefile.LockBytePage(h.PageSize)
 	for no := uint32(1); no <= h.Commit && no != 0; no++ {
 		if no == skip {
 			continue
 		}
 		if err := ctx.Err(); err != nil {
-			return nil, err
+			return nil, errors.Join(err, w.abort())
 		}
 		if err := read(no, data); err != nil {
-			return nil, err
+			return nil, errors.Join(err, w.abort())
 		}
 		if err := w.page(no, data); err != nil {
-			return nil, err
+			return nil, errors.Join(err, w.abort())
 		}
 	}
 	return w.finish()
