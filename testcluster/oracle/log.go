@@ -2,8 +2,10 @@ package oracle
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -25,6 +27,9 @@ func OpenLog(path string, worker int64) (*Log, error) {
 		if err := notes.read(path); err != nil {
 			return nil, err
 		}
+		if err := truncateIncompleteLine(path); err != nil {
+			return nil, fmt.Errorf("open record of commits: %w", err)
+		}
 	}
 	f, err := os.OpenFile(path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -38,6 +43,16 @@ func OpenLog(path string, worker int64) (*Log, error) {
 		_, err = fmt.Fprintf(f, "W %d\n", worker)
 	}
 	return l, err
+}
+
+// truncateIncompleteLine removes any text after the file's last newline. A killed writer may leave such text,
+// and the next entry would be joined to it.
+func truncateIncompleteLine(path string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return os.Truncate(path, int64(bytes.LastIndexByte(text, '\n')+1))
 }
 
 // Next returns the sequence number for the next commit. It is higher than every number in the log, including
@@ -173,8 +188,10 @@ func (r *Record) read(path string) error {
 	in := bufio.NewReader(f)
 	for {
 		line, err := in.ReadString('\n')
-		if err != nil {
-			return nil // Any read error counts as the end of the file. An incomplete line is dropped.
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("read record of commits: %w", err)
 		}
 		if err := r.parseLine(&worker, strings.TrimSuffix(line, "\n")); err != nil {
 			return fmt.Errorf("read record of commits %s: %w", path, err)

@@ -160,3 +160,31 @@ func TestQuarantined(t *testing.T) {
 		t.Errorf("got %v, %v, want %s", got, err, want)
 	}
 }
+
+func TestReadErrorIsReported(t *testing.T) {
+	if _, err := Read(t.TempDir()); err == nil { // A directory can be opened, but reading it fails.
+		t.Error("a log that cannot be read counts as empty")
+	}
+}
+
+func TestAppendAfterIncompleteLine(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "commits")
+	if err := os.WriteFile(path, []byte("W 7\nI 1 00000001 1\nC"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	l, err := OpenLog(path, 7)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if err := l.Intend(2, 2, 2); err != nil {
+		t.Fatal(err)
+	}
+	r, err := Read(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, found := r.rows[Key{7, 2}]; !found {
+		t.Error("the entry after the incomplete line is lost")
+	}
+}
