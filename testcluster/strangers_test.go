@@ -120,7 +120,10 @@ func TestStrangersGetNothing(t *testing.T) {
 }
 
 // nodeProtocols lists the ALPN protocol names that the test offers to a node without a client certificate.
-var nodeProtocols = []string{"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-stream/1", "lsnode-nats/1", "lsnode-pull/1"}
+var nodeProtocols = []string{
+	"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-nats/1", "lsnode-pull/1",
+	"lsnode-sql/1", "lsnode-forward/1", "lsnode-http/1",
+}
 
 func each(all []string) (one [][]string) {
 	for _, s := range all {
