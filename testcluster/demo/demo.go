@@ -70,7 +70,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	err = s.run(ctx)
 	err = errors.Join(err, s.shutdown())
 	switch {
-	case err != nil && ctx.Err() != nil:
+	case err != nil && errors.Is(ctx.Err(), context.Canceled):
 		s.screen.logf("Interrupted. Logs and databases are in %s", o.Dir)
 		err = errors.New("the demo was interrupted")
 	case err != nil:
