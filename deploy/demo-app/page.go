@@ -64,7 +64,8 @@ func get(ctx context.Context, url string, result any) error {
 }
 
 func (a *application) status(ctx context.Context) (st status, err error) {
-	return st, get(ctx, a.node+"/v1/status", &st)
+	err = get(ctx, a.node+"/v1/status", &st)
+	return st, err
 }
 
 func (a *application) handler() http.Handler {
