@@ -106,7 +106,7 @@ func TestKeptWithoutDelete(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.store.Inject(store.Fault{Kind: store.KindDelete, Err: store.ErrDenied})
 		w.newTerm(sweepPolicy())
-		w.run(30*time.Minute, time.Second)
+		w.run(30*time.Minute, 3*time.Second)
 		all := len(w.store.Keys())
 		if s := w.archiver.Status(testDB); s.Err != nil || w.eventCount(KindError) != 0 || w.eventCount(KindDelete) != 0 {
 			w.t.Errorf("%v; %d errors, %d deletes", s.Err, w.eventCount(KindError), w.eventCount(KindDelete))
@@ -115,7 +115,7 @@ func TestKeptWithoutDelete(t *testing.T) {
 			w.t.Errorf("%d requests to delete in half an hour", tries)
 		}
 		w.store.Inject()
-		w.run(retryDenied, time.Second)
+		w.run(retryDenied, 10*time.Second)
 		if left := len(w.store.Keys()); left > all/2 {
 			w.t.Errorf("%d objects are left of %d once they may be deleted", left, all)
 		}
