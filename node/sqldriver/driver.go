@@ -74,17 +74,23 @@ func (c *conn) Unwrap() driver.Conn { return c.Conn }
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
+	if c.markIfReadOnly(err, used) && used && !c.inTx {
+		return driver.ErrBadConn // database/sql may retry, because the rejected write had no effect
+	}
+	return err
+}
+
+// markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection as stale. If
+// the connection was used before the failed statement, it marks all existing connections.
+func (c *conn) markIfReadOnly(err error, used bool) bool {
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
-		return err
+		return false
 	}
 	c.readOnly = true
 	if used {
 		c.d.staleUpTo.Store(c.d.opened.Load())
 	}
-	if used && !c.inTx {
-		return driver.ErrBadConn // database/sql may retry, because the rejected write had no effect
-	}
-	return err
+	return true
 }
 
 // stale reports whether the connection may be stuck read-only and should be discarded.

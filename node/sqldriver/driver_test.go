@@ -134,3 +134,79 @@ func TestOldConnections(t *testing.T) {
 		}
 	}
 }
+
+// lazyDriver simulates a driver that runs a query only when its rows are read, and reports errors then.
+type lazyDriver struct{ sqlite3.SQLiteDriver }
+
+func (d *lazyDriver) Open(name string) (driver.Conn, error) {
+	c, err := d.SQLiteDriver.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return lazyConn{c.(*sqlite3.SQLiteConn)}, nil
+}
+
+type lazyConn struct{ *sqlite3.SQLiteConn }
+
+func (c lazyConn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
+	r, err := c.SQLiteConn.QueryContext(ctx, query, args)
+	if err != nil {
+		return failedRows{err}, nil
+	}
+	return r, nil
+}
+
+type failedRows struct{ err error }
+
+func (failedRows) Columns() []string           { return []string{"x"} }
+func (failedRows) Close() error                { return nil }
+func (r failedRows) Next([]driver.Value) error { return r.err }
+
+// A read-only error that appears while rows are read also discards the connection. The failed statement does
+// not wait for durability.
+func TestReadOnlyErrorFromRows(t *testing.T) {
+	const query = "INSERT INTO t VALUES(1) RETURNING x"
+	for _, inTx := range []bool{false, true} {
+		waits := 0
+		d := Wrap(&lazyDriver{}, func(context.Context) error { waits++; return nil })
+		db := sql.OpenDB(connector{d, filepath.Join(t.TempDir(), "app.db")})
+		defer db.Close()
+		if _, err := db.Exec("CREATE TABLE t(x INTEGER); PRAGMA query_only = 1"); err != nil {
+			t.Fatal(err)
+		}
+		insert := func() error {
+			if !inTx {
+				return db.QueryRow(query).Scan(new(int))
+			}
+			tx, err := db.Begin()
+			if err != nil {
+				return err
+			}
+			return errors.Join(tx.QueryRow(query).Scan(new(int)), tx.Rollback())
+		}
+		waits = 0
+		if err := insert(); err == nil || !strings.Contains(err.Error(), "readonly database") || waits != 0 {
+			t.Errorf("in a transaction %t: %v, %d waits", inTx, err, waits)
+		}
+		if err := insert(); err != nil {
+			t.Errorf("in a transaction %t, second attempt: %v", inTx, err)
+		}
+	}
+}
+
+// The wrapper around the rows of a possible write passes on the driver's column types.
+func TestColumnTypes(t *testing.T) {
+	db := sql.OpenDB(connector{Wrap(&sqlite3.SQLiteDriver{}, nil), filepath.Join(t.TempDir(), "app.db")})
+	defer db.Close()
+	if _, err := db.Exec("CREATE TABLE t(x INTEGER)"); err != nil {
+		t.Fatal(err)
+	}
+	rows, err := db.Query("INSERT INTO t VALUES(1) RETURNING x")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer rows.Close()
+	if types, err := rows.ColumnTypes(); err != nil || types[0].DatabaseTypeName() != "INTEGER" {
+		t.Errorf("%+v, %v", types[0], err)
+	}
+}

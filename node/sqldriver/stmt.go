@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 )
 
 type stmt struct {
@@ -42,25 +43,27 @@ func (s *stmt) QueryContext(ctx context.Context, args []driver.NamedValue) (driv
 	return s.c.rows(ctx, s.query, r, err)
 }
 
-// rows returns the result of a query, wrapped if necessary. Outside a transaction, a query that writes
+// rows returns the result of a query, wrapped if the query may write. Outside a transaction, such a query
 // commits only when its rows are exhausted or closed. The wrapper then waits for that commit to become
-// durable.
+// durable. It also detects a read-only error that the driver reports only when the rows are read.
 func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error) (driver.Rows, error) {
+	used := c.used
 	if err := c.checkReadOnly(err); err != nil {
 		return nil, err
 	}
-	if c.inTx || isReadOnly(query) {
+	if isReadOnly(query) {
 		return r, nil
 	}
-	return &rows{Rows: r, c: c, ctx: ctx}, nil
+	return &rows{Rows: r, c: c, ctx: ctx, used: used, commits: !c.inTx}, nil
 }
 
 // rows wraps the result of a statement that may write, such as INSERT … RETURNING.
 type rows struct {
 	driver.Rows
-	c     *conn
-	ctx   context.Context
-	ended bool
+	c       *conn
+	ctx     context.Context
+	used    bool // an earlier statement ran on the connection
+	commits bool // the statement commits when it ends, and has not ended or been rejected yet
 }
 
 // Next implements [driver.Rows]. After the last row it waits for the commit to become durable.
@@ -70,6 +73,9 @@ func (r *rows) Next(dest []driver.Value) error {
 		if err := r.end(); err != nil {
 			return err
 		}
+	} else if r.c.markIfReadOnly(err, r.used) {
+		// Return the error as is, because database/sql does not retry a query once it has the rows.
+		r.commits = false
 	}
 	return err
 }
@@ -78,9 +84,49 @@ func (r *rows) Next(dest []driver.Value) error {
 func (r *rows) Close() error { return errors.Join(r.Rows.Close(), r.end()) }
 
 func (r *rows) end() error {
-	if r.ended {
+	if !r.commits {
 		return nil
 	}
-	r.ended = true
+	r.commits = false
 	return r.c.afterCommit(r.ctx, r.Rows.Close())
+}
+
+// ColumnTypeScanType implements [driver.RowsColumnTypeScanType].
+func (r *rows) ColumnTypeScanType(i int) reflect.Type {
+	if t, ok := r.Rows.(driver.RowsColumnTypeScanType); ok {
+		return t.ColumnTypeScanType(i)
+	}
+	return reflect.TypeFor[any]()
+}
+
+// ColumnTypeDatabaseTypeName implements [driver.RowsColumnTypeDatabaseTypeName].
+func (r *rows) ColumnTypeDatabaseTypeName(i int) string {
+	if t, ok := r.Rows.(driver.RowsColumnTypeDatabaseTypeName); ok {
+		return t.ColumnTypeDatabaseTypeName(i)
+	}
+	return ""
+}
+
+// ColumnTypeNullable implements [driver.RowsColumnTypeNullable].
+func (r *rows) ColumnTypeNullable(i int) (nullable, ok bool) {
+	if t, ok := r.Rows.(driver.RowsColumnTypeNullable); ok {
+		return t.ColumnTypeNullable(i)
+	}
+	return false, false
+}
+
+// ColumnTypeLength implements [driver.RowsColumnTypeLength].
+func (r *rows) ColumnTypeLength(i int) (length int64, ok bool) {
+	if t, ok := r.Rows.(driver.RowsColumnTypeLength); ok {
+		return t.ColumnTypeLength(i)
+	}
+	return 0, false
+}
+
+// ColumnTypePrecisionScale implements [driver.RowsColumnTypePrecisionScale].
+func (r *rows) ColumnTypePrecisionScale(i int) (precision, scale int64, ok bool) {
+	if t, ok := r.Rows.(driver.RowsColumnTypePrecisionScale); ok {
+		return t.ColumnTypePrecisionScale(i)
+	}
+	return 0, 0, false
 }
