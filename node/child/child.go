@@ -223,11 +223,23 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			p.out.close()
 		}
 	}()
+	// Halt returns immediately while c.up is false. So check that the application is still wanted, under the
+	// same lock that sets c.up.
+	wanted := false
 	c.set(func() {
+		if wanted = c.wanted == req.life; !wanted {
+			return
+		}
 		c.up, c.current = true, req.life
 		c.state.Run++
 		c.state.PID, c.state.Since, c.state.Applied, c.state.BackingOff = p.pid, time.Now(), req.restarts, false
 	})
+	if !wanted {
+		p.signal(syscall.SIGKILL) // The shell has not run the command yet.
+		_ = p.gate.Close()
+		<-p.ended
+		return exit{cause: stopped}
+	}
 	defer c.set(func() { c.up, c.current, c.state.PID, c.state.Since = false, Life{}, 0, time.Now() })
 	c.config.Group(p.pid)
 	defer c.config.Group(0)

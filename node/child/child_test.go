@@ -216,3 +216,17 @@ func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 		t.Error(fmt.Sprint("it began without leave, status ", p.status))
 	}
 }
+
+// If Halt returns after Run has decided to start the application, the application must not start.
+func TestHaltBeforeStart(t *testing.T) {
+	c := New(Config{Command: "true"})
+	c.Want(Life{Runs: true})
+	req, program, _ := c.next()
+	if err := c.Halt(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	end := c.runLife(t.Context(), req, program, nil)
+	if s, _ := c.State(); s.Run != 0 || end.cause != stopped || end.status != 0 {
+		t.Errorf("the application started %d times and ended with %+v", s.Run, end)
+	}
+}
