@@ -35,8 +35,8 @@ const (
 	Socket = 3
 	// drainPollInterval is how often Drain checks whether all responses have been read.
 	drainPollInterval = time.Millisecond
-	// idleTimeout is the interval between checks for an idle worker process. A check kills the process if no
-	// call is in flight and no SQL was sent to it since the previous check.
+	// idleTimeout is the shortest interval between checks for an idle worker process. A check kills the process
+	// if it has had no work since the previous check.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -64,9 +64,11 @@ type child struct {
 	killed    atomic.Bool // the node has killed the process on purpose
 
 	// These fields are guarded by the Worker's mu.
-	used     bool // Run has used the process since idleTimer was last set
+	used     bool // the process has had work since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
 	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
+	// longestIdle is the longest time that any task so far has allowed a transaction to be idle.
+	longestIdle time.Duration
 }
 
 // ErrUnavailable means that the SQL request was not run. It is returned if no process could be started or
@@ -125,7 +127,7 @@ func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child
 	if l.drained || l.draining && !t.Open {
 		return nil, nil, fmt.Errorf("%w: it is handing over the primary role", ErrUnavailable)
 	}
-	l.used = true
+	l.used, l.longestIdle = true, max(l.longestIdle, t.Time, t.Limits.Idle)
 	return l, l.conn.register(ctx), nil
 }
 
@@ -250,15 +252,16 @@ func (w *Worker) reapLocked() {
 }
 
 // killIfIdle runs when the idle timer of the process l fires. If the process was used since the timer was set,
-// or a call is in flight, it restarts the timer. Otherwise it kills the process.
+// or a call is in flight, it restarts the timer. Otherwise it kills the process. The timer runs at least as long
+// as a transaction may be idle, so that killing the process does not end a transaction early.
 func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case w.child != l:
 	case l.used || l.conn.inFlight() > 0:
-		l.used = false
-		l.idleTimer.Reset(idleTimeout)
+		l.used = l.conn.inFlight() > 0
+		l.idleTimer.Reset(max(idleTimeout, l.longestIdle))
 	default:
 		w.killLocked()
 	}
