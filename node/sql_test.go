@@ -2,10 +2,14 @@ package node
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/lsnode/lsnode/node/api"
+	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/sql"
 )
 
@@ -23,5 +27,42 @@ func TestSQLAtOlderPrimary(t *testing.T) {
 	refused := new(api.SQLError)
 	if !errors.As(err, &refused) || !strings.HasPrefix(refused.Message, "the primary, n1, runs an earlier version of lsnode") {
 		t.Errorf("it says %v", err)
+	}
+}
+
+// startSQLPrimary starts a primary with the database app. Its SQL worker starts when the shell script has run.
+func startSQLPrimary(t *testing.T, script string) (n *Node, path string) {
+	t.Helper()
+	dir := t.TempDir()
+	path = filepath.Join(dir, "app.db")
+	dbtest.CreateTable(t, path)
+	r := start(t, Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), Databases: []Database{{Path: path}},
+		Worker: []string{"/bin/sh", "-c", script + `; exec "$0" "$1"`, os.Args[0], workerArgument}})
+	r.waitFor("a term as primary", func() bool { return r.state("app") == api.StatePrimary })
+	return r.node.Load(), path
+}
+
+// A read's bookmark includes a commit that was made after the request arrived, because the read sees it.
+func TestSQLBookmarkCoversRead(t *testing.T) {
+	gate := filepath.Join(t.TempDir(), "gate")
+	dbtest.Must(t, syscall.Mkfifo(gate, 0o600))
+	n, path := startSQLPrimary(t, "read _ <'"+gate+"'")
+	answered := make(chan api.SQLAnswer, 1)
+	go func() {
+		a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app",
+			Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"SELECT * FROM t"}}]}`)})
+		if err != nil {
+			t.Error(err)
+		}
+		answered <- a
+	}()
+	f, err := os.OpenFile(gate, os.O_WRONLY, 0) // blocks until the request has started the worker
+	dbtest.Must(t, err)
+	defer f.Close()
+	dbtest.SQLite(t, path, "INSERT INTO t VALUES('late')")
+	synced, err := n.Sync(t.Context(), "app")
+	dbtest.Must(t, errors.Join(err, f.Close()))
+	if a := <-answered; !strings.Contains(string(a.Body), "late") || a.At.Bookmark() != synced.Bookmark {
+		t.Errorf("bookmark %s, want %s, for %s", a.At.Bookmark(), synced.Bookmark, a.Body)
 	}
 }

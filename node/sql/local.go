@@ -60,7 +60,6 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 		s.writing.Add(1)
 		defer s.writing.Add(-1)
 	}
-	seen := d.Progress.MaxVisible()
 	task := worker.Task{
 		Node: s.Cluster.Self(), Path: d.Path, Primary: term != nil, Write: q.Write, Open: open, Form: q.Form, Time: q.Time,
 		Limits: worker.Limits{Idle: s.Config.SQLIdle, Time: s.Config.SQLTime, Memory: s.Config.SQLMemory},
@@ -73,7 +72,8 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	if answer.Status != http.StatusOK {
 		return nil, rejection(answer)
 	}
-	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: seen}
+	// Read the position only now, because the request may have seen commits that arrived while it ran.
+	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
 	if !answer.Commits {
 		return out, nil
 	}
