@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 	"github.com/lsnode/lsnode/node/sql"
+	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
 // If the primary runs an earlier version without the SQL protocol, a write sent to a follower fails with an
@@ -64,5 +66,22 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 	dbtest.Must(t, errors.Join(err, f.Close()))
 	if a := <-answered; !strings.Contains(string(a.Body), "late") || a.At.Bookmark() != synced.Bookmark {
 		t.Errorf("bookmark %s, want %s, for %s", a.At.Bookmark(), synced.Bookmark, a.Body)
+	}
+}
+
+// A transaction is still reported as open after a streamed cursor, so that revoking its token rolls it back.
+func TestSQLCursorReportsOpenTransaction(t *testing.T) {
+	n, _ := startSQLPrimary(t, ":")
+	begun, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true,
+		Pipeline: []byte(`{"requests":[{"type":"execute","stmt":{"sql":"BEGIN IMMEDIATE"}}]}`)})
+	dbtest.Must(t, err)
+	a, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true, Form: hrana.FormCursor,
+		Pipeline: []byte(`{"baton":"` + begun.Open + `","batch":{"steps":[{"stmt":{"sql":"SELECT 1"}}]}}`)})
+	if err != nil || a.Rows == nil {
+		t.Fatalf("not streamed: %s, %v", a.Body, err)
+	}
+	defer a.Rows.Close()
+	if body, err := io.ReadAll(a.Rows); err != nil || a.Open == "" || !strings.Contains(string(body), a.Open) {
+		t.Errorf("open transaction %q for %s, %v", a.Open, body, err)
 	}
 }

@@ -57,7 +57,7 @@ type SQLAnswer struct {
 	// client of the Hrana protocol continues its session.
 	Continued string
 	// Open is the handle (Hrana baton) with which the client continues a transaction that the request left
-	// open. It is empty if no transaction is open, and for a streamed cursor response.
+	// open. It is empty if no transaction is open.
 	Open    string
 	OpenFor time.Duration // upper bound on how long the open transaction may stay idle
 }

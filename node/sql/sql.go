@@ -173,6 +173,9 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	}
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
+	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
+		answer.Open = summary.Baton // A streamed cursor leaves the transaction open under the same baton.
+	}
 	return answer, nil
 }
 
