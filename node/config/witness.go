@@ -8,8 +8,8 @@ import (
 )
 
 // SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a witness
-// (a voter that stores no databases). For a witness, it clears the archive's URLs and keys and the NATS and
-// guard settings, and disables audits. A witness can therefore be given the same archive URLs, keys and NATS
+// (a voter that stores no databases). For a witness, it clears the archive's URLs and keys, ArchiveVotes, and the
+// NATS and guard settings, and disables audits. A witness can therefore be given the same values for these
 // settings as the other hosts.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
@@ -23,6 +23,7 @@ func (c Config) SettleWitness() (Config, error) {
 		c.Logger.Info("this node is a witness and ignores the archive and NATS settings")
 	}
 	c.Archive, c.ArchiveAlso, c.ArchiveRecipients, c.ArchiveIdentities = "", nil, nil, nil
+	c.ArchiveVotes = nil
 	c.NATS, c.NATSCredentials, c.NATSNkey, c.NATSCA = "", "", "", ""
 	c.Guard, c.AuditInterval = nil, -1
 	return c, nil

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 
@@ -27,5 +28,17 @@ func TestWitnessTakesNoDatabases(t *testing.T) {
 		if err := c.Validate(); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "a witness ") || !strings.Contains(err.Error(), "remove "+flag) {
 			t.Errorf("%s: %v", flag, err)
 		}
+	}
+}
+
+// A witness can be given the same archive settings as the other hosts.
+func TestWitnessIgnoresArchive(t *testing.T) {
+	c, err := Config{Name: "w", DataDir: t.TempDir(), Peers: []string{"n1:7400"}, Witness: true,
+		Archive: "file:///archive", ArchiveVotes: new(true), Logger: slog.New(slog.DiscardHandler)}.SettleWitness()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Validate(); err != nil {
+		t.Error(err)
 	}
 }
