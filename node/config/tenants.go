@@ -36,11 +36,17 @@ func UnfitPart(name string) string {
 // without an extension. It returns the name unchanged if no file in a subdirectory could have that name.
 func tenantPath(name string) string {
 	parts := strings.Split(name, FolderMark)
-	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
-	if slices.ContainsFunc(parts, unfit) || len(parts) > MaxNesting+1 {
+	if !scanned(parts) {
 		return name
 	}
 	return filepath.Join(parts...)
+}
+
+// scanned reports whether a scan of DBDir's subdirectories accepts a file. The parts are the elements of the
+// file's path relative to DBDir, without the extension.
+func scanned(parts []string) bool {
+	unfit := func(part string) bool { return part == "" || strings.HasPrefix(part, ".") || UnfitPart(part) != "" }
+	return !slices.ContainsFunc(parts, unfit) && len(parts) <= MaxNesting+1
 }
 
 // DatabaseFile reports whether a file in Config.DBDir counts as a database, judging by its name.
@@ -49,7 +55,7 @@ func DatabaseFile(name string) bool {
 }
 
 // watchedName returns the database name that a file gets from its location in DBDir. It returns "" if the file
-// is not named like a database, is outside DBDir, or is in a subdirectory while DBDirNested is off.
+// is not named like a database, is outside DBDir, or is in a subdirectory where the scan skips it.
 func (c Config) watchedName(file string) string {
 	if c.DBDir == "" || !DatabaseFile(filepath.Base(file)) {
 		return ""
@@ -59,7 +65,7 @@ func (c Config) watchedName(file string) string {
 		return ""
 	}
 	parts := strings.Split(strings.TrimSuffix(inside, filepath.Ext(inside)), string(filepath.Separator))
-	if len(parts) > 1 && !c.DBDirNested {
+	if len(parts) > 1 && (!c.DBDirNested || !scanned(parts)) {
 		return ""
 	}
 	return strings.Join(parts, FolderMark)

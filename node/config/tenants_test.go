@@ -38,3 +38,17 @@ func TestTake(t *testing.T) {
 		}
 	}
 }
+
+// A file that the scan of DBDir skips gets no name from its location, so --db may give it any name.
+func TestWatchedName(t *testing.T) {
+	cfg := Config{DBDir: "/srv", DBDirNested: true}
+	for file, want := range map[string]string{
+		"/srv/a--b.db": "a--b", "/srv/a/app.db": "a--app", "/srv/.a/app.db": "", "/srv/a-/app.db": "", "/srv/a/b--c.db": "",
+		"/srv/" + strings.Repeat("a/", MaxNesting) + "app.db":   strings.Repeat("a--", MaxNesting) + "app",
+		"/srv/" + strings.Repeat("a/", MaxNesting+1) + "app.db": "",
+	} {
+		if got := cfg.watchedName(file); got != want {
+			t.Errorf("%s is named %q, want %q", file, got, want)
+		}
+	}
+}
