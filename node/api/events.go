@@ -128,9 +128,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 			}
 		}
 		if gap {
-			// The log could not resume from the client's ID and returned no events, so continue from the end of
-			// the log.
-			since = log.Newest()
+			// The log could not resume from the client's ID and was empty, so send every event that it gets.
+			since = 0
 		}
 		if o.flush() != nil {
 			return

@@ -8,8 +8,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/node/events"
@@ -183,4 +186,31 @@ func TestEventsUnread(t *testing.T) {
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
+}
+
+// checkedContext calls onCheck each time its Err method is called.
+type checkedContext struct {
+	context.Context
+	onCheck func()
+}
+
+func (c checkedContext) Err() error {
+	c.onCheck()
+	return c.Context.Err()
+}
+
+// A client resumes from an ID that an empty log never assigned. It receives an event that is added just after
+// the server has found the log empty.
+func TestEventAfterGapInEmptyLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, w := eventLog(t, 0), httptest.NewRecorder()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		// follow checks its context after each read of the log.
+		add := sync.OnceFunc(func() { log.Add(events.Event{Type: events.Role, Reason: "late"}) })
+		(&eventWriter{eventStream: newEventStream(w)}).follow(checkedContext{ctx, add}, log, 99)
+		if !strings.Contains(w.Body.String(), "late") {
+			t.Errorf("the event is missing from %q", w.Body)
+		}
+	})
 }
