@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -313,4 +314,36 @@ func TestFileOfLaterVersion(t *testing.T) {
 		t.Errorf("after a file without a version: %+v", got)
 	}
 	waitForContent(t, path, `"version":1`)
+}
+
+// After a temporary disk error, the log resumes writing, so that event IDs are not reused after a restart.
+func TestDiskRecovers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := Options{Path: filepath.Join(t.TempDir(), "events.jsonl"), Notable: 8}
+		l, err := Open(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		f := l.writer.storage.(*file)
+		defer f.f.Close()
+		if f.f, err = os.Open(o.Path); err != nil { // Writes to this read-only descriptor fail.
+			t.Fatal(err)
+		}
+		l.Add(Event{Type: Role})
+		for range 2 * idBlock {
+			synctest.Wait()
+			l.Add(Event{Type: Commit})
+		}
+		used := l.Newest()
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if l, err = Open(o); err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		if all, _, _ := l.Since(0); l.Newest() < used || len(all) != 1 {
+			t.Errorf("after a restart, IDs continue from %d instead of %d, and the events are %v", l.Newest(), used, all)
+		}
+	})
 }

@@ -14,7 +14,8 @@ type storage interface {
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
-	// rewrite durably replaces all stored events with the given ones.
+	// rewrite durably replaces all stored events with the given ones. It also records the highest ID passed to
+	// reserve, even if that call failed.
 	rewrite(events []Event) error
 	// length returns the number of stored lines. Each line is an event or a record of reserved event IDs.
 	length() int
@@ -71,17 +72,28 @@ func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 	return events, w.newest, w.closed
 }
 
-// run writes events until the writer is closed. After a storage error it logs a warning and stops writing,
-// because losing events is better than stopping the node.
+// retryIDs is the number of event IDs that are assigned between two attempts to write after a storage error. It
+// is much smaller than idBlock, so that several attempts happen before the reserved IDs run out.
+const retryIDs = idBlock / 16
+
+// run writes events until the writer is closed. After a storage error it logs a warning and pauses writing,
+// because losing events is better than stopping the node. It then tries to replace the storage's content every
+// retryIDs events, and resumes writing when that succeeds.
 func (w *writer) run() {
 	defer close(w.done)
-	failed := false
+	failed, triedAt := false, uint64(0)
 	for range w.wake {
 		events, newest, closed := w.drain()
 		if !failed {
 			if err := w.write(events, newest); err != nil {
 				w.logger.Warn("cannot write the event log; new events will not survive a restart", "error", err)
-				failed = true
+				failed, triedAt = true, newest
+			}
+		} else if newest >= triedAt+retryIDs {
+			// An error from reserve does not matter, because rewrite also stores the reservation.
+			_ = w.storage.reserve(newest + idBlock/2)
+			if failed, triedAt = w.storage.rewrite(w.retained()) != nil, newest; !failed {
+				w.logger.Info("the event log is being written again")
 			}
 		}
 		if closed {
