@@ -53,7 +53,8 @@ const (
 	// descriptors for the transaction log. Any further connection gets an error for its first request and is
 	// then closed.
 	maxConnections = 2048
-	// ioTimeout is how long a client may take to read a response or to send an exec payload.
+	// ioTimeout is how long a client may take to read a response or to send an exec payload. It also limits
+	// the wait for the request on a connection beyond maxConnections.
 	ioTimeout = 10 * time.Second
 	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour
@@ -190,6 +191,10 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 		defer func() { <-s.limiter.slots }()
 	default:
 		full = true
+		// This connection only gets an error response. A silent client must not hold it open.
+		if err := conn.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
+			return
+		}
 	}
 	in := bufio.NewReaderSize(conn, maxLine)
 	for {

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lsnode/lsnode/node/api"
@@ -161,4 +162,18 @@ func TestRoom(t *testing.T) {
 	if got := dial(t, path)("role 5"); !strings.Contains(got, "too many application connections") {
 		t.Error(got)
 	}
+}
+
+// A connection beyond the limit is closed even if the client never sends a request.
+func TestSilentExcessConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, conn := net.Pipe()
+		defer client.Close()
+		s := &Server{limiter: &ConnLimiter{slots: make(chan struct{})}}
+		go s.serveConn(t.Context(), conn)
+		_ = client.SetReadDeadline(time.Now().Add(2 * ioTimeout))
+		if _, err := client.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Error("the connection is still open")
+		}
+	})
 }
