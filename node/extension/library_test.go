@@ -330,3 +330,28 @@ func TestNewDatabase(t *testing.T) {
 		})
 	}
 }
+
+// If the application has defined a function with the name of one of the extension's, commits still wait.
+func TestLoadWithFunctionOfSameName(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
+	node := &scriptedNode{role: api.RolePrimary}
+	path := filepath.Join(t.TempDir(), "app")
+	startServer(t, node, path)
+	opened, err := (&sqlite3.SQLiteDriver{}).Open(path + "?_journal_mode=WAL")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := opened.(*sqlite3.SQLiteConn)
+	defer c.Close()
+	if err := errors.Join(c.RegisterFunc("lsnode_role", func() string { return "primary" }, true),
+		c.LoadExtension(installLibrary(t), "sqlite3_lsnode_init")); err != nil {
+		t.Fatal(err)
+	}
+	waited := new(atomic.Bool)
+	node.onNextConfirm(func() error { waited.Store(true); return nil })
+	if _, err := c.Exec("CREATE TABLE t(x)", nil); err != nil || !waited.Load() {
+		t.Errorf("the commit did not wait for the node: %v", err)
+	}
+}

@@ -444,17 +444,28 @@ static const struct {
 };
 enum { FUNCTIONS = sizeof functions / sizeof *functions };
 
-/* define registers the SQL functions. After an error, it tries to remove those that it has registered. SQLite
-** refuses the removal while a statement is running. */
-static int define(struct connection *c) {
-	const int flags = SQLITE_UTF8 | SQLITE_DIRECTONLY;
-	int rc = SQLITE_OK, i;
-	for (i = 0; i < FUNCTIONS && rc == SQLITE_OK; i++) {
-		rc = sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, c, functions[i].call, NULL, NULL, i ? NULL : forget);
+enum { FUNCTION_FLAGS = SQLITE_UTF8 | SQLITE_DIRECTONLY };
+
+/* define registers the SQL function functions[i]. If that fails for the first function, SQLite frees c through
+** forget(). */
+static int define(struct connection *c, int i) {
+	return sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, FUNCTION_FLAGS, c, functions[i].call, NULL, NULL, i ? NULL : forget);
+}
+
+/* define_rest registers all SQL functions but the first. After an error, it tries to remove those that are
+** registered, including the first, which frees c.
+**
+** If SQL's load_extension() loads the extension, a statement is running. SQLite then refuses to replace or remove
+** a function, so a function that the application has defined under the same name stays. */
+static int define_rest(struct connection *c) {
+	sqlite3 *db = c->db;
+	for (int i = 1; i < FUNCTIONS; i++) {
+		int rc = define(c, i);
+		if (rc == SQLITE_OK || rc == SQLITE_BUSY) continue;
+		while (--i >= 0) sqlite3_create_function_v2(db, functions[i].name, functions[i].count, FUNCTION_FLAGS, NULL, NULL, NULL, NULL, NULL);
+		return rc;
 	}
-	if (rc == SQLITE_OK || i == 1) return rc; /* if the first registration failed, SQLite has already freed c through forget() */
-	while (--i >= 0) sqlite3_create_function_v2(c->db, functions[i].name, functions[i].count, flags, NULL, NULL, NULL, NULL, NULL);
-	return rc;
+	return SQLITE_OK;
 }
 
 /* struct loading passes the connection to the callback define_once, and receives its result. */
@@ -463,14 +474,14 @@ struct loading {
 	int rc; /* result of define, or -1 if it was not called */
 };
 
-/* define_once is an sqlite3_exec callback that registers the SQL functions while a statement is running. In
-** that state SQLite returns SQLITE_BUSY for a function that already exists, which reveals that the extension
+/* define_once is an sqlite3_exec callback that registers the first SQL function while a statement is running.
+** In that state SQLite returns SQLITE_BUSY for a function that already exists, which reveals that the extension
 ** is already loaded. Calling one of the functions would reveal it too, but on the first load the failed call
 ** would appear in SQLite's error log. */
 static int define_once(void *arg, int count, char **columns, char **names) {
 	struct loading *l = arg;
 	(void)count, (void)columns, (void)names;
-	l->rc = define(l->c);
+	l->rc = define(l->c, 0);
 	return 0;
 }
 
@@ -512,7 +523,8 @@ __attribute__((visibility("default"))) int sqlite3_lsnode_init(sqlite3 *db, char
 	struct loading l = {c, -1};
 	sqlite3_exec(db, "SELECT 1", define_once, &l, NULL);
 	if (l.rc == SQLITE_BUSY) return SQLITE_OK; /* the extension is already loaded into this connection */
-	if (l.rc == -1) l.rc = define(c); /* the SELECT did not run, as when an authorizer denies it */
+	if (l.rc == -1) l.rc = define(c, 0); /* the SELECT did not run, as when an authorizer denies it */
+	if (l.rc == SQLITE_OK) l.rc = define_rest(c);
 	if (l.rc != SQLITE_OK) return l.rc;
 	hook(c);
 	sqlite3_trace_v2(db, SQLITE_TRACE_STMT | SQLITE_TRACE_PROFILE, traced, c);
