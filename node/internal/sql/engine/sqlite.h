@@ -1,7 +1,7 @@
 /*
 ** Declarations of the SQLite functions that this package calls. The definitions come from mattn/go-sqlite3,
 ** in the same binary. cgo's trial link of this package does not include go-sqlite3, so the functions are
-** declared weak (except sqlite3_commit_hook). The final link resolves them.
+** declared weak. The final link resolves them.
 */
 #include <stdint.h>
 
@@ -38,6 +38,7 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_column_name
 #pragma weak sqlite3_column_text
 #pragma weak sqlite3_column_type
+#pragma weak sqlite3_commit_hook
 #pragma weak sqlite3_compileoption_used
 #pragma weak sqlite3_create_function
 #pragma weak sqlite3_db_config
@@ -74,7 +75,6 @@ typedef void sql_function(sqlite3_context *, int, sqlite3_value **);
 #pragma weak sqlite3_user_data
 #pragma weak sqlite3_value_text
 #pragma weak sqlite3_wal_hook
-void *sqlite3_commit_hook(sqlite3 *, int (*)(void *), void *);
 
 int sqlite3_bind_blob(sqlite3_stmt *, int, const void *, int, void (*)(void *));
 int sqlite3_bind_double(sqlite3_stmt *, int, double);
@@ -98,6 +98,7 @@ int64_t sqlite3_column_int64(sqlite3_stmt *, int);
 const char *sqlite3_column_name(sqlite3_stmt *, int);
 const unsigned char *sqlite3_column_text(sqlite3_stmt *, int);
 int sqlite3_column_type(sqlite3_stmt *, int);
+void *sqlite3_commit_hook(sqlite3 *, int (*)(void *), void *);
 int sqlite3_compileoption_used(const char *);
 int sqlite3_create_function(sqlite3 *, const char *, int, int, void *, sql_function *, void *, void *);
 int sqlite3_db_config(sqlite3 *, int, ...);
