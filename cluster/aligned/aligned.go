@@ -10,8 +10,8 @@ import (
 // granularity is the interval to which Later rounds deadlines up.
 const granularity = 100 * time.Millisecond
 
-// origin is the reference time for all aligned timers in this process. Each process has its own, so that
-// processes do not all wake at the same time.
+// origin is the time from which this package counts timer intervals, so that the timers of one process fire
+// together. Each process has its own origin, so that different processes do not all wake at the same time.
 var origin = time.Now()
 
 // After is like [time.After] for a task that runs every d. It fires at the next multiple of d since process
@@ -28,7 +28,8 @@ func AfterAmong(d, step time.Duration, name string) <-chan time.Time {
 	return time.After(untilNext(time.Since(origin)-offset, d))
 }
 
-// Later returns d extended by up to 100 ms, so that the wait ends together with other aligned timers.
+// Later lengthens the delay d by up to 100 ms, so that it ends on the next tick of a process-wide 100 ms grid.
+// Timers that would fire close together then share one CPU wakeup.
 func Later(d time.Duration) time.Duration {
 	passed := time.Since(origin)
 	return d + untilNext(passed+d, granularity)

@@ -18,7 +18,7 @@ import (
 // written.
 type overflow struct {
 	objects []string // keys of the objects that hold the pieces of the encoded state, in order
-	textSum sum      // SHA-256 of the concatenated objects
+	textSum sum      // SHA-256 of the whole encoded state, before it is split into pieces
 	// contentSum is the SHA-256 of the Raft state and database content. It excludes the lease, so renewing the
 	// lease alone does not change it.
 	contentSum sum
@@ -45,9 +45,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow stores an archive voter record that is too large for one object. It splits text, the record's
-// full encoding, across several new objects. It reuses the existing objects if the Raft state and database
-// content are unchanged. It returns a small encoded record that refers to the objects, for the caller to write.
+// putOverflow stores a [Record] whose encoding is too large for one object. It uploads the encoding in pieces
+// and returns a small index of those pieces, which the caller writes in place of the full Record. If a write
+// only renews the lease, putOverflow reuses the pieces that are already stored.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -79,8 +79,8 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// contentPrefix starts the names of the objects, within [Folder], that hold the pieces of an archive voter's
-// state when it is too large for one object.
+// contentPrefix starts the name of each object that holds one piece of an oversized [Record]. These objects are
+// stored under [Folder].
 const contentPrefix = "content-"
 
 // IsContent reports whether key names an object that holds a piece of the state of the archive voter with the
@@ -91,8 +91,8 @@ func IsContent(id, key string) bool {
 	return ok && !strings.Contains(name, "/")
 }
 
-// deleteOverflow deletes the extra objects that held the content of a large record that was just replaced. It
-// keeps them if the current record still uses them.
+// deleteOverflow cleans up after a [Record] has been overwritten. A large Record is stored in pieces, each in
+// its own object. deleteOverflow deletes the old Record's pieces, unless the new Record reuses them.
 func (r *register) deleteOverflow(ctx context.Context, old, now *Record) {
 	if old == nil || old.overflow == nil || old.overflow == now.overflow {
 		return
@@ -140,8 +140,9 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails reads an archive voter's state from the object at key, and returns each database's unarchived commits.
-// These are the copies meant for a restore ([Tail.Open]), so Tails does not need the voter's encryption key.
+// Tails lets a restore read the commits that are not archived yet. When the archive acts as a Raft voter, the
+// primary stores such commits in the voter's state. Tails reads that state from the named object and returns
+// the [Tail.Open] data of each database. It does not need the cluster members' encryption key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -66,7 +66,9 @@ func TestLargeRecord(t *testing.T) {
 			t.Errorf("who restores reads %d databases, %v", len(tails), err)
 		}
 		text, _, err := storeAdapter{st}.Read(t.Context(), Key(voterID))
-		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) { // older binaries reject this version
+		// The oversized state must be stored as format version 2, so that older binaries reject it instead of
+		// misreading it.
+		if err != nil || !strings.HasPrefix(string(text), `{"version":2,`) {
 			t.Errorf("%.40s, %v", text, err)
 		}
 

@@ -21,11 +21,12 @@ func NewID() string { return Prefix + identity.NewID() }
 // Is reports whether id belongs to an archive voter.
 func Is(id string) bool { return strings.HasPrefix(id, Prefix) }
 
-// Key returns the key of the object that stores the state of the archive voter with the given ID.
+// Key returns the name of the object in which the archive, acting as a Raft voter with the given ID, stores its
+// state.
 func Key(id string) string { return id + ".json" }
 
-// Folder returns the key prefix of an archive voter's additional objects, such as those that hold unarchived
-// commits.
+// Folder returns the key prefix for data that does not fit in a voter's main state object, such as large
+// batches of commits. The main object is named by [Key].
 func Folder(id string) string { return id + "/" }
 
 // Record is the durable state of the archive voter, an object store that casts the third vote in a two-host
@@ -47,7 +48,7 @@ type Record struct {
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
-	Count uint64 `json:"count"` // incremented by each renewal
+	Count uint64 `json:"count"` // incremented each time a primary acquires or renews the lease
 }
 
 // Raft is the persistent state of a Raft voter.
@@ -89,7 +90,8 @@ func (r Raft) Last() (index, term uint64) {
 	return 0, 0
 }
 
-// Held maps each database name to the unarchived transactions that the archive voter stores for it.
+// Held maps each database name to its recent transactions that are not archived yet. When the archive acts as a
+// Raft voter, the primary stores these transactions in the voter's state.
 type Held map[string]Tail
 
 // Tail holds the transactions of one database that are not archived yet. The Archived field is the last
@@ -97,9 +99,9 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// Open holds this database's unarchived commits in a form that a restore can read. The other fields are
-	// encrypted with a key that only cluster members have, but Open is stored outside that encryption. The code
-	// that fills in this field defines its format.
+	// The Open field is a second copy of this database's unarchived commits, for restoring from the archive. A
+	// restore cannot read the other fields, because they are encrypted with a key that only cluster members
+	// have. Package voterlog defines the format of the copy.
 	Open []byte `json:"-"`
 }
 
@@ -107,10 +109,12 @@ type Tail struct {
 type Part struct {
 	To     state.Position `json:"to"`
 	Data   []byte         `json:"data,omitempty"`
-	Object string         `json:"object,omitempty"` // object key; if set, Data is empty
-	Size   int64          `json:"size,omitempty"`   // size of Object
-	// Copy is the key of a second object with the same transactions as the one named by the Object field. A
-	// restore reads this copy, because the original is encrypted with a key that only cluster members have.
+	Object string         `json:"object,omitempty"` // name of the archive object that holds the transactions; if set, Data is empty
+	// Size is the length in bytes of the archive object that holds the transactions. It is 0 if they are stored
+	// inline.
+	Size int64 `json:"size,omitempty"`
+	// Copy names a second archive object with the same transactions, for use by a restore. A restore cannot
+	// read the object named in the Object field, because only cluster members can decrypt it.
 	Copy string `json:"copy,omitempty"`
 }
 
@@ -132,9 +136,11 @@ func (h Held) Positions() map[string]state.Position {
 	return all
 }
 
-// Format versions of the archive voter's stored state. Version 2 keeps the content in separate objects, and is
-// written only when version 1 would exceed maxRecord bytes. Older binaries cannot read version 2. That is
-// acceptable, because they cannot write a state of that size and so could not use the voter anyway.
+// Format versions of a stored [Record]. Version 1 is a single object. Version 2 splits the Record across
+// several objects, and is used only if version 1 would exceed maxRecord bytes.
+//
+// Older binaries cannot read version 2. They lose nothing by that, because they do not support a Record of that
+// size in any format.
 const (
 	recordVersion   = 1
 	overflowVersion = 2
@@ -147,11 +153,12 @@ type file struct {
 	Number  uint64 `json:"number"`
 	Write   string `json:"write"`
 	Lease   *Claim `json:"lease,omitempty"`
-	// Tails holds each database's unarchived commits in the form that a restore reads ([Tail.Open]).
+	// Tails holds a copy of each database's unarchived commits, for restoring from the archive. A restore can
+	// read this copy without the cluster members' encryption key.
 	Tails  map[string][]byte `json:"tails,omitempty"`
 	Sealed []byte            `json:"sealed"`
-	// Beside lists the keys of the objects that store the content of a record that is too large for one object.
-	// It is set only in [overflowVersion].
+	// Beside is set if the voter's state is too large for one object and was split into pieces. It lists the
+	// objects that hold the pieces, in order.
 	Beside []string `json:"beside,omitempty"`
 }
 
@@ -178,8 +185,8 @@ func (r *Record) file(version int) file {
 	return f
 }
 
-// tails returns each database's unarchived commits in the form that a restore reads ([Tail.Open]). It omits
-// databases that have none.
+// tails collects, by database name, the copies of unarchived commits that are kept for restoring from the
+// archive ([Tail.Open]). It omits databases that have no such copy.
 func (r *Record) tails() map[string][]byte {
 	tails := map[string][]byte{}
 	for db, t := range r.Held {
@@ -212,8 +219,9 @@ func (r *Record) encode(id string, key []byte) ([]byte, error) {
 // maxRecord is the maximum size of an object that is written by compare-and-swap.
 const maxRecord = 1 << 20
 
-// associatedData returns the data that is authenticated together with the record's encrypted part. It ties that
-// part to the voter ID, record number, write ID and lease, so that it cannot be moved to another record.
+// associatedData returns the additional authenticated data for encrypting and decrypting f.Sealed. It binds the
+// ciphertext to this voter and to this particular write, so that an attacker cannot reuse the ciphertext
+// elsewhere.
 func (f file) associatedData(id string) []byte {
 	var claim Claim
 	if f.Lease != nil {
@@ -240,8 +248,9 @@ func parse(text []byte) (f file, err error) {
 	return f, nil
 }
 
-// decode parses and decrypts a record. A large record keeps its content in separate objects, which the caller
-// must then read with [register.loadOverflow].
+// decode parses and decrypts a stored [Record], the state of the archive as a Raft voter. A large Record is
+// stored in pieces, and text then only lists those pieces. In that case the result is incomplete until the
+// caller passes it to [register.loadOverflow].
 func decode(text []byte, id string, key []byte) (*Record, error) {
 	f, err := parse(text)
 	if err != nil {

@@ -31,8 +31,9 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the object that stores the archive voter's state is missing, or was rolled back to an
-// older version. The voter may have forgotten its votes, so it must never vote again and has to be replaced.
+// ErrLost means that the archive has lost the state that it keeps as a Raft voter: the object is missing or was
+// rolled back to an older version. The voter may have forgotten its votes, so it must never vote again and has
+// to be replaced.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
 // ErrCopy means that the cluster's two hosts do not share the object that stores the archive voter's state. For
@@ -59,7 +60,9 @@ type register struct {
 	// claimSeenAt is when this host first saw the latest lease renewal in the archive. The lease's expiry is
 	// measured from this time.
 	claimSeenAt time.Duration
-	rival       Rival  // tracks the other host's elections, so that this host does not disrupt them
+	// rival detects when the archive votes for the other host of this two-host cluster, so that this host does
+	// not disrupt that election.
+	rival       Rival
 	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error
 	throttle    throttle
@@ -71,8 +74,8 @@ const (
 	// retryDelay is the wait before a failed store request is retried. It does not apply to version conflicts
 	// or rate limits.
 	retryDelay = 50 * time.Millisecond
-	// maxRereads is how many times to reread the archive voter's state if it is missing or older than a version
-	// already seen. After that, the state is considered lost.
+	// maxRereads is how many times a read is retried if the voter's state object is missing from the archive,
+	// or is older than a version already seen. After that, the state is considered lost.
 	maxRereads = 3
 )
 
@@ -100,8 +103,8 @@ func (r *register) update(ctx context.Context,
 			}
 		}
 		next, verdict := decide(r.record)
-		// If the rate limit delays the write, run the decide callback again, so that the write includes changes
-		// made during the wait.
+		// The store's rate limit may force this write to wait. If it did wait, compute the new state again, so
+		// that the write includes any log entries and commits that arrived meanwhile.
 		if verdict == Write && r.throttle.Await(ctx, r.now) {
 			next, verdict = decide(r.record)
 		}
@@ -139,9 +142,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write stores the next argument as the archive voter's state, provided that the store still has the version
-// that this host cached. A write that fails may still have taken effect. To find out, the caller reads the
-// state and compares its Write field with the returned writeID.
+// write replaces the voter's state in the archive by compare-and-swap. It fails if the stored state has changed
+// since this host last read or wrote it.
+//
+// A write that returns an error may have taken effect anyway. To find out, the caller rereads the state and
+// compares its Write field with the returned writeID.
 func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
 	next.Number, next.Write = 1, newWriteID()
 	r.lastWriteID = next.Write
@@ -198,9 +203,12 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows reports whether the given voter state is the newest version that this host has seen, or a later
-// version. It compares sequence numbers, and write IDs if the numbers are equal. The write ID of a version seen
-// before a restart is unknown, so an equal number then suffices.
+// follows detects a rollback of the store. It reports whether a record that was just read is at least as new as
+// every record that this host has seen.
+//
+// Each write gives the record the next sequence number and a random ID. If the number equals the highest one
+// seen, the ID must match as well. This host forgets the ID when it restarts, and then compares only the
+// numbers.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -220,8 +228,9 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches the voter state that was just read or written, and notes the time if the primary's lease in it
-// has changed. The own argument is true if this host wrote that state.
+// observe caches a [Record] that this host has just read from the archive or written to it. If the primary's
+// lease in the Record has changed, observe restarts this host's countdown to the lease's expiry. The own
+// argument is true if this host wrote the Record.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

@@ -9,27 +9,30 @@ import "time"
 type Rival struct {
 	seen       bool
 	observedAt time.Duration // when this host last read or wrote the archive voter's state
-	voteTerm   uint64        // term of the archive voter's latest vote, as last seen by this host
+	voteTerm   uint64        // Raft term in which the archive last voted, as far as this host knows
 	epoch      uint64        // highest epoch in which a primary was seen to hold the lease
-	// rounds counts the other host's elections, up to maxRounds, and scales this host's back-off. It is reset
-	// when a primary acquires the lease in a new epoch.
+	// rounds counts how often this host has seen the archive vote for a competing host, up to maxRounds. The
+	// higher the count, the longer this host postpones its own election. The count is reset when a primary
+	// acquires the lease in a new epoch.
 	rounds    int
-	electedAt time.Duration // when the other host's latest election was seen
+	electedAt time.Duration // when this host last noticed that the archive had voted for a competing host
 	pending   bool
 }
 
-// maxRounds caps how long a host backs off after the other host's election. The back-off grows with each
-// consecutive election, up to this many.
+// maxRounds caps how long a host postpones its own election. The delay grows by one step each time the archive
+// votes for a competing host, up to this many steps.
 const maxRounds = 10
 
-// See inspects the archive voter's state, which was just read or written, to detect an election of the other
-// host. The own argument is true if this host wrote that state.
+// See checks whether the archive has just voted for a competing host, in which case this host postpones its own
+// election. Call See after each read or write of the archive's voting state, with own set if this host wrote
+// that state.
 //
-// A new vote for the other host makes this host back off from elections. The vote is ignored if this is the
-// first call, or if the previous call was at least t.Lease ago. In those cases the election may be long over.
+// A vote counts only if it is known to be recent: it must have appeared since the previous call, and that call
+// must be less than t.Lease ago.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
-	case r.Lease.Epoch > o.epoch: // A primary has acquired the lease in a new epoch, so there is no election left to back off from.
+	// A new primary has acquired the lease, so the election is over and this host can stop postponing its own.
+	case r.Lease.Epoch > o.epoch:
 		o.pending, o.rounds = false, 0
 	case own:
 		o.pending = false
@@ -39,15 +42,15 @@ func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	o.seen, o.observedAt, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
-// AtWork reports whether this host should postpone its own election because the cluster's other host was
-// elected recently. The delay grows with each such election, until a primary acquires the lease in a new epoch.
+// AtWork reports whether this host should postpone its own election because the archive recently voted for a
+// competing host. Each such vote in a row makes AtWork return true for longer, up to a limit.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote decides on a vote request like [Record.Vote], but avoids disrupting the other host's recent election.
-// While [Rival.AtWork] reports such an election, Vote denies new votes with the verdict [Electing]. It denies
-// pre-votes in the same way, unless they are already denied because the other host holds the lease.
+// Vote is like [Record.Vote], but protects a competing host that has just won the archive's vote. While that
+// host is given time to become primary, Vote casts no further vote and grants no pre-vote. It returns
+// [Electing] instead.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// A host postpones its own election after the archive votes for the other host. The delay grows with each such
-// election while no primary acquires the lease. There is no delay if the host cannot tell how recent the vote
-// is.
+// Two hosts compete for the archive's vote. When one host wins it, the other must wait before it can get the
+// vote, so that the winner has time to become primary. The wait grows with each round in which neither becomes
+// primary. A host does not wait after a vote whose age it cannot tell.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -36,13 +36,13 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	// Host a gets the vote without backing off. It has not read the store for so long that host b's election
-	// may be long over.
+	// The archive last voted for host b, which would normally make host a wait. But host a has not read the
+	// archive for ten seconds, so it cannot tell whether that vote is recent. It gets the vote immediately.
 	p.vote(p.a, term, 3, 1, Write)
 }
 
-// A host's election back-off grows with each election of the other host. It is reset when a primary acquires
-// the lease in a new epoch.
+// To avoid disrupting a competing host, a host postpones its own election each time the archive votes for the
+// competitor. The delay grows with each such vote, and is reset once a new primary acquires the lease.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -58,7 +58,8 @@ func TestClaimEndsElections(t *testing.T) {
 		}
 	}
 	see(1, Claim{})
-	// The first vote that a host sees causes no election back-off, because that vote may be arbitrarily old.
+	// On its first read, a host cannot tell how old the archive's stored vote is. It therefore does not
+	// postpone its own election.
 	lasts(0)
 	see(2, Claim{})
 	lasts(3 * time.Second)
@@ -67,14 +68,14 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	// The other host's election makes this host back off, although the previous primary's lease is still
-	// stored.
+	// The archive votes for the competing host again, so this host postpones its own election. The stored lease
+	// belongs to the previous primary, and must not be mistaken for a sign that the new election is over.
 	see(4, old)
 	lasts(3 * time.Second)
 	old.Count++ // a lease renewal in the same epoch does not reset the election back-off
 	see(5, old)
 	lasts(6 * time.Second)
-	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A primary acquires the lease in a new epoch, which resets the election back-off.
+	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A new primary acquires the lease, so this host stops postponing its own election.
 	lasts(0)
 	for term := range uint64(20) {
 		see(7+term, Claim{})

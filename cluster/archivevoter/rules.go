@@ -5,15 +5,17 @@ import "time"
 // Verdict is the voter's decision on a request.
 type Verdict int
 
-// The archive voter's possible decisions on a request, such as a request for its vote.
+// The decisions that the archive, acting as a Raft voter, can make on a request from a host.
 const (
-	Write    Verdict = iota // request granted, once the voter's new state is stored
-	Agreed                  // request granted without a change to the voter's stored state
-	Higher                  // request denied: the voter knows a higher Raft term
-	Voted                   // vote denied: the voter has voted for another node in this term
-	Newer                   // vote denied: the voter's log is more up to date than the candidate's
-	Claimed                 // request denied: another host may still hold the primary's lease
-	Electing                // request denied: another host was just elected and needs time to acquire the lease
+	// Write grants the request, but the grant counts only after the voter's new state has been written to the
+	// archive.
+	Write    Verdict = iota
+	Agreed           // request granted without a change to the voter's stored state
+	Higher           // request denied: the voter knows a higher Raft term
+	Voted            // vote denied: the voter has voted for another node in this term
+	Newer            // vote denied: the voter's log is more up to date than the candidate's
+	Claimed          // request denied: another host may still hold the primary's lease
+	Electing         // request denied: another host was just elected and needs time to acquire the lease
 )
 
 // String implements [fmt.Stringer], for logs.
@@ -35,12 +37,11 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether c, a primary's lease stored in the archive, still prevents the host with the ID self
-// from getting the archive's vote. A lease does not block its own holder, and stops blocking other hosts in two
-// cases:
-//   - The seen argument, which is how long the host has seen the lease go without renewal, reaches t.Lease.
-//   - The lease's epoch is at most the fenced argument, which is the highest epoch whose primary is known to
-//     have stopped writing.
+// Stands reports whether the lease c still prevents a host from getting the archive's vote. Only a lease of
+// another host can do so.
+//
+// The lease ends once it has gone t.Lease without a renewal; seen is how long it has gone so far. It also ends
+// if its holder is known to have stopped writing. That is known for all epochs up to and including fenced.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -52,9 +53,9 @@ func (r *Record) covers(index, term uint64) bool {
 	return term > ownTerm || term == ownTerm && index >= ownIndex
 }
 
-// Vote decides on a Raft vote request, and returns the archive voter's new state if that state must be stored.
-// The claimActive argument is true if a host other than the candidate may still hold the primary's lease. The
-// vote is then denied.
+// Vote decides whether the archive, acting as a Raft voter, votes for a candidate. If the decision changes the
+// voter's state, Vote returns the new state for the caller to store. The caller sets claimActive if another
+// host may still hold the primary's lease, and Vote then denies the request.
 func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:
@@ -75,10 +76,11 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead applies a Raft leader's write to the archive voter's state, and returns the result as a copy. The log
-// argument replaces the voter's Raft log. The claim argument, if not zero, acquires or renews the primary's
-// lease. The held argument, if not nil, replaces the stored unarchived commits. Lead rejects a leader whose
-// term is below the voter's.
+// Lead returns a copy of r that holds a Raft leader's log. If the leader is also the primary, it can renew its
+// lease and store its unarchived commits in the same step. A zero claim leaves the lease unchanged, and a nil
+// held leaves the commits unchanged.
+//
+// Lead rejects a leader whose term is below the one in r.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -96,12 +98,11 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask decides whether a candidate for primary may learn the archive voter's database positions. The candidate
-// is the Raft leader in the given term. Ask denies the request if the voter knows a higher term, or if another
-// host may still hold the lease (claimActive).
+// Ask decides on a request from a Raft leader that wants to become primary and needs the database positions
+// stored in r. Ask denies the request if r has a higher term, or if another host may still hold the lease.
 //
-// Otherwise the voter adopts the term, so that it rejects writes from earlier leaders. It also drops any lease
-// from an epoch below the candidate's, even the candidate's own.
+// Granting the request shuts out earlier primaries. The returned state has the leader's term, so writes from
+// earlier terms are rejected. A lease left over from an earlier epoch is removed, whichever host held it.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -119,8 +120,9 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release removes the given node's lease from the archive voter's state, unless the lease is from a later epoch
-// than the given one. The voter keeps its unarchived commits, because only newer data may replace them.
+// Release returns a copy of r without the given node's lease. It changes nothing unless that node holds the
+// lease, in the given epoch or an earlier one. The unarchived commits stay in the copy, because the next
+// primary may need them.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -130,10 +132,12 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift lets the archive voter become Raft leader, so that it can send its log to a host that lacks entries. It
-// returns a state in which the voter has voted for itself, in a term above both its own and the given term. The
-// host's log ends at lastIndex and lastTerm. Nothing changes if the host's log is up to date, or if another
-// host may still hold the lease (claimActive).
+// Lift helps a host whose Raft log is behind the log stored in the archive. Raft accepts entries only from a
+// leader, so the archive must briefly act as one. Lift returns a state in which the archive has started a new
+// term and voted for itself.
+//
+// The term, lastIndex and lastTerm arguments describe the host. Nothing changes if its log is up to date, or if
+// another host may still hold the lease.
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:

@@ -16,19 +16,22 @@ const (
 	savedVersion = 1
 )
 
-// Saved is the information about the archive voter that a host stores in its data directory.
+// Saved is what a host must remember across restarts to use the archive as a Raft voter. The host stores it in
+// its data directory.
 type Saved struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
 	Place   string `json:"place"` // identifies the object store that holds the voter's state
-	// Number is the highest sequence number that this host has seen in the voter's state, for detecting a
-	// rollback. It is saved only occasionally.
+	// Number detects that the voter's state in the archive was replaced with an older version. Each write
+	// increments a counter in that state, and Number is the highest value that this host has seen. It is saved
+	// only occasionally, so it may lag.
 	Number uint64 `json:"number"`
 	Lost   bool   `json:"lost,omitempty"` // the voter's state was deleted or rolled back; never use this voter again
 }
 
-// Load reads the voter information from a data directory. It returns the zero value if there is none.
+// Load reads the file that [Saved.Save] wrote to a data directory. It returns the zero value if the file does
+// not exist.
 func Load(dataDir string) (Saved, error) {
 	var s Saved
 	if err := durable.ReadJSON(filepath.Join(dataDir, savedFile), savedVersion, &s); err != nil {
@@ -46,7 +49,7 @@ func (s Saved) Save(dataDir string) error {
 	return nil
 }
 
-// Forget removes the voter information from a data directory.
+// Forget deletes the file that [Saved.Save] wrote to a data directory. A missing file is not an error.
 func Forget(dataDir string) error {
 	if err := durable.Remove(filepath.Join(dataDir, savedFile)); err != nil {
 		return fmt.Errorf("remove archive voter state: %w", err)

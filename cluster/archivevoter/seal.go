@@ -11,7 +11,7 @@ import (
 	"io"
 )
 
-// KeySize is the length in bytes of an archive voter's encryption key.
+// KeySize is the length in bytes of the encryption keys that [Seal] and [Open] take.
 const KeySize = 32
 
 // NewKey returns a random encryption key for a voter.

@@ -11,14 +11,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Config identifies the voter and specifies how this host reaches it.
+// Config holds the settings that a host needs to use the archive as a Raft voter.
 type Config struct {
 	Store Store
 	ID    string // ID of the voter
 	Key   []byte // encrypts the voter's state in the store
 	Self  string // ID of this host
-	// Number is the highest sequence number that this host saw in the voter's state in earlier runs. A lower
-	// number in the store indicates a rollback.
+	// Number detects that the voter's state in the archive was replaced with an older version. Each write
+	// increments a counter in that state. Set Number to the highest value that this host saw before it
+	// restarted.
 	Number uint64
 	Now    func() time.Duration // returns the time on the clock that lease deadlines use
 	Timing Timing               // zero fields get their defaults
@@ -34,15 +35,17 @@ type Voter struct {
 	sem chan struct{} // semaphore that guards reg
 	reg register      // guarded by sem
 
-	primary atomic.Pointer[Claimant] // set while this host's writes to the archive also renew its lease as primary
+	// primary is set while this host needs a primary's lease from the archive. Each write of the Raft log to
+	// the archive then also renews that lease.
+	primary atomic.Pointer[Claimant]
 
 	mu          sync.Mutex
 	number      uint64        // highest sequence number seen in the voter's state; guarded by mu
 	record      *Record       // the voter's state as last read or written, or nil; guarded by mu
 	writtenTerm uint64        // Raft term in which this host last wrote the voter's state as leader; guarded by mu
 	writtenAt   time.Duration // when this host, as Raft leader, sent its last successful write to the store; guarded by mu
-	// agreedAt is when this host last confirmed that the newest write of the voter's state was its own. Guarded
-	// by mu.
+	// agreedAt is when this host last wrote the voting state in the archive, or last read it and found its own
+	// write still in place. Guarded by mu.
 	agreedAt time.Duration
 	// pendingSince is the time since which operations on the store have been pending or failing. A successful
 	// operation resets it to 0. Guarded by mu.
@@ -50,14 +53,14 @@ type Voter struct {
 	lastErr      error // error of the last operation on the store, or nil; guarded by mu
 }
 
-// Claimant describes a primary that holds its lease through the archive voter. It supplies the epoch and the
-// unarchived commits that [Voter.Write] stores along with the Raft log. Each such write renews the primary's
-// lease.
+// Claimant describes a primary that counts the archive as one voter in its quorum. Like any voter, the archive
+// must then grant the primary's lease and store its recent commits. A Claimant supplies the data for both to
+// [Voter.Write].
 type Claimant struct {
 	Epoch uint64
-	// Held returns the unarchived commits for the archive voter to store, given those that it already stores. A
-	// nil result leaves them unchanged. Held must not block. It must return nil while this host is still only a
-	// candidate for primary.
+	// Held returns the primary's unarchived commits, to be stored with the next write of the Raft log to the
+	// archive. It receives the commits that are stored now, and may return nil to keep them. It must return nil
+	// while this host is only a candidate for primary, and it must not block.
 	Held func(old Held) Held
 	// Renewed is called each time the primary's lease is renewed in the archive. Its argument is the time until
 	// which the primary may rely on the lease: the expiry minus a safety margin.
@@ -79,8 +82,9 @@ func (v *Voter) ID() string { return v.cfg.ID }
 // Timing returns the voter's timing, with defaults applied.
 func (v *Voter) Timing() Timing { return v.cfg.Timing }
 
-// acquire waits for exclusive use of v.reg, which reads, caches and writes the voter's stored state. The
-// returned function publishes the cached state in the fields that v.mu guards, and ends the exclusive use.
+// acquire waits for exclusive access to the voter's state in the archive and to the local cache of that state,
+// v.reg. The caller must call release when it is done. Releasing also makes the results visible to methods such
+// as [Voter.Status], which do not wait for that access.
 func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case v.sem <- struct{}{}:
@@ -113,13 +117,14 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update runs one read-modify-write cycle on the archive voter's stored state, while holding v.sem. It first
-// discards the cached state if that is at least maxAge old.
+// update runs one read-modify-write cycle on the voter's state in the archive. It starts from a cached copy of
+// that state if the copy is younger than maxAge.
 //
-// A maxAge of 0 accepts a cache of any age. That is safe, because a write based on stale state fails its
-// compare-and-swap. A request that was denied for an outdated term or log, or for a vote already cast, would
-// still be denied. However, the other host's lease or election is temporary. If the cache shows either, it
-// expires after recheckInterval.
+// A maxAge of 0 accepts a copy of any age. That is safe, because a write based on a stale copy fails its
+// compare-and-swap. Most denials also stay correct, because the voter's term and log never move backward.
+//
+// The exception is a denial because another host holds the lease or is being elected. Those conditions pass, so
+// a copy that shows either one is reread after recheckInterval.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -128,7 +133,8 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
-		// The cache shows that another host holds the lease or is being elected, which may no longer be true.
+		// According to the cached state, another host holds the lease or is being elected. That can change at
+		// any time, so limit how long the cached state is used before it is read from the archive again.
 		maxAge = recheckInterval
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
@@ -145,20 +151,23 @@ func (v *Voter) claimActive(r *Record) bool {
 	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimSeenAt, v.cfg.Timing)
 }
 
-// rivalElecting reports whether this host should back off because the archive voter recently voted for another
-// host. The caller must hold v.sem.
+// rivalElecting reports whether this host should postpone its own election because the archive recently voted
+// for a competing host. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// recheckInterval is how long a host relies on its cached copy of the archive voter's state while it waits for
-// the archive's vote. It can delay a failover by the same amount. The host may see the old primary's last lease
-// renewal that much later, and only then starts to wait for the lease to expire.
+// recheckInterval is how often a host rereads the voting state in the archive while it waits for another host's
+// lease or election to end.
+//
+// A longer interval slows failover. A host starts counting down a lease only when it reads the lease's last
+// renewal, which can be one interval after that renewal was written.
 const recheckInterval = time.Second
 
 // alwaysReread is the maxAge value that makes [Voter.update] read from the store instead of its cache.
 const alwaysReread = -1
 
-// Look reports whether another host holds the primary's lease in the archive, or was just elected and is about
-// to acquire it. It may use cached state that is up to a second old.
+// Look reports whether the archive, acting as a Raft voter, currently backs another host. That is the case if
+// the archive has granted that host a lease that may still be valid, or has just voted for it. The answer may
+// be up to a second old.
 func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	_, _, verdict, err := v.update(ctx, recheckInterval, func(_ *Record, claimActive bool) (*Record, Verdict) {
 		switch {
@@ -172,8 +181,8 @@ func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	return !verdict.Yes(), err
 }
 
-// Vote requests the archive voter's vote for a candidate. It returns the verdict and the voter's Raft term
-// before the request.
+// Vote asks the archive, acting as a Raft voter, to vote for a candidate. The returned term is the one that the
+// archive was in when it received the request.
 func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, err error) {
 	maxAge := time.Duration(0)
 	if c.Pre {
@@ -225,8 +234,9 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	return nil
 }
 
-// Sign helps to verify that two hosts use the same store and not copies. It rewrites a new archive voter's
-// state under a fresh write ID, and returns that ID. The second host then looks for the ID with [Voter.Signed].
+// Sign is the first half of a check that two hosts share one object store, rather than each using its own copy.
+// It writes a random ID into the voter's state in the store, and returns that ID. The second host then passes
+// the ID to [Voter.Signed], which looks for it in the store.
 func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -245,8 +255,9 @@ func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	return v.reg.record.Write, nil
 }
 
-// Signed verifies that this host uses the same store as the host that called [Voter.Sign] and got writeID. It
-// reads the archive voter's state, and returns [ErrCopy] if the last write has a different ID.
+// Signed is the second half of a check that two hosts share one object store, rather than each using its own
+// copy. The first host has called [Voter.Sign] to write a random ID to the store. Signed returns [ErrCopy] if
+// this host reads a different ID there.
 func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -261,20 +272,24 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// Claim makes each later [Voter.Write] also acquire or renew the lease for the primary that r describes. If r
-// is nil, later writes no longer renew the lease, but a lease already in the archive is not released.
+// Claim registers this host as a primary that needs a lease from the archive. From then on, each write of the
+// Raft log to the archive also acquires or renews that lease. Passing nil stops the renewals, but does not
+// release the current lease.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
 // Log is a function that returns the leader's current Raft log and snapshot, for the archive voter to store.
 // Its argument is the Raft state that the voter has now.
 type Log func(old Raft) (Raft, error)
 
-// Write replicates this host's Raft log to the archive voter and returns the voter's resulting state. This host
-// must be the Raft leader in the given term. A higher term in the result means that the write was rejected. If
-// [Voter.Claim] has registered a primary, the write also renews its lease and stores its unarchived commits.
+// Write copies this host's Raft log to the archive, which acts as a Raft voter, and returns the voter's
+// resulting state. This host must be the leader of the given term. A higher term in the result means that the
+// write was rejected.
 //
-// The write is skipped if this host has already written in this term and the upToDate callback accepts the
-// cached state. Concurrent callers can thus share one write.
+// After a call to [Voter.Claim], the same write also renews the primary's lease and stores its unarchived
+// commits.
+//
+// Concurrent callers can share one write. If this host has already written in this term, Write first passes the
+// cached state to upToDate. If upToDate returns true, nothing is written.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -288,8 +303,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	primary := v.primary.Load()
 	var logErr error
 	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
-		// Check the term first. On a deposed leader the log callback fails, and the caller would get that error
-		// instead of the higher term.
+		// Compare terms before reading the local Raft log. If this host is no longer the leader, that read
+		// fails, and its error would hide from the caller that the archive is in a newer term.
 		if r.Raft.Term > term {
 			return nil, Higher
 		}
@@ -318,8 +333,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	return v.reg.record, nil
 }
 
-// claimAndTails returns the primary's lease and unarchived commits, for the archive voter to store. It returns
-// zero values if r is nil.
+// claimAndTails returns what a primary writes to the archive along with its Raft log: a request for the lease,
+// and its unarchived commits. It returns zero values if r is nil.
 func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -339,9 +354,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago this host last confirmed that it was the latest writer of the archive voter's
-// state. Any write counts, including a vote. The ok result is false if there has been no such confirmation, or
-// if the voter's last known Raft term differs from the given term.
+// Agreed returns how long ago this host last knew that the voting state in the archive came from its own write.
+// Any kind of write counts, including a vote. The ok result is false if this host never knew that, or if the
+// state it last saw is not from the given Raft term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -360,13 +375,15 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	return v.cfg.Now() - v.writtenAt, v.writtenTerm == term && term != 0
 }
 
-// Claims reports whether [Voter.Write] currently also renews this host's lease as primary; see [Voter.Claim].
+// Claims reports whether this host is registered, by [Voter.Claim], as a primary that needs a lease from the
+// archive.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise asks the archive voter to reject the leaders of earlier Raft terms from now on, and returns the
-// unarchived commits that the voter stores. The verdict shows whether the voter agreed. The caller is a
-// candidate for primary. It must be the Raft leader in the given term, and its databases must already reject
-// writes.
+// Promise prepares this host to become primary when the archive acts as a Raft voter. It asks the archive to
+// reject writes from earlier terms from now on. It returns the recent commits that earlier primaries left in
+// the voter's state, and a verdict that shows whether the archive agreed.
+//
+// This host must be the Raft leader in the given term, and its databases must already reject writes.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
 	old, _, verdict, err := v.update(ctx, 0, func(r *Record, claimActive bool) (*Record, Verdict) {
 		return r.Ask(term, epoch, claimActive)
@@ -388,12 +405,12 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift is the first step in catching up this host from the archive voter's Raft log. It makes the voter vote
-// for itself in a new term, so that the voter can act as leader. It returns the voter's Raft state and the new
-// term.
+// Lift is the first step in catching up this host from a newer Raft log that is stored in the archive. Raft
+// accepts entries only from a leader, so the archive must briefly act as one. Lift starts a new term in which
+// the archive votes for itself. It returns the stored log and the new term.
 //
-// This host's log ends at lastIndex and lastTerm. Lift fails if that log is up to date, or if another host
-// holds the lease or is being elected.
+// The arguments give this host's term and last log entry. Lift fails if this host's log is up to date, or if
+// another host holds the lease or is being elected.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
 		if !claimActive && v.rivalElecting() {
@@ -420,9 +437,11 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 	return old.Held.Positions(), nil
 }
 
-// Status describes the voter's health, based on this host's recent requests.
+// Status describes how well the archive is working as a Raft voter, judging by this host's recent requests to
+// it.
 type Status struct {
-	Number uint64        // highest sequence number seen in the voter's stored state
+	// Number is how many times the voting state in the archive has been written, as far as this host knows.
+	Number uint64
 	Waits  time.Duration // how long requests have been pending or failing, or 0
 	Err    error         // error of the last operation on the store, or nil if it succeeded
 }

@@ -108,8 +108,9 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	return r.Raft.Term
 }
 
-// claim makes v act for a primary in the given epoch. Each later v.Write then renews the lease and stores
-// unarchived commits up to txid. Each renewal stores the new lease deadline in *until.
+// claim simulates that a host is the primary in the given epoch, with unarchived commits up to the given
+// transaction ID. From then on, each Raft log write by that host also renews its lease. The returned pointer
+// tracks the latest lease deadline.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
 	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
@@ -138,7 +139,8 @@ func forEachStore(t *testing.T, test func(t *testing.T, st store.Store)) {
 	})
 }
 
-// The voter votes once per term, never for an outdated log, and rejects writes from a lower term.
+// The archive follows Raft's rules like any other voter. It votes once per term, does not vote for a candidate
+// with an outdated log, and rejects log entries from the leader of an earlier term.
 func TestVotesAsAnyVoter(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -148,8 +150,9 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted vote request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// Host a repeats its vote request for term 2, unaware that host b has won term 3. The request succeeds,
-		// because host a answers it from its cache.
+		// Host a asks again for the archive's vote in term 2, although host b has since won term 3. Each host
+		// evaluates the archive's voting rules itself, on a cached copy of the archive's state. Host a's copy
+		// is still from term 2, so the request succeeds.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -198,8 +201,9 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// When a host becomes leader again, Voter.Held does not return the unarchived commits that the host cached in
-// its earlier term. The other host may have replaced them since.
+// A host that becomes leader again must not trust its cache from an earlier term. The cache lists the recent
+// commits that a primary has stored in the archive, and another primary may have replaced them meanwhile.
+// Voter.Held reads this cache, and must report false until it is refreshed.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -219,8 +223,8 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	// Host a becomes leader in term 3 without contacting the archive. Its cache is therefore still from term 1,
-	// and Held must return false.
+	// Host a last contacted the archive in term 1, so its cached list of the commits stored there is stale.
+	// Asking it for that list in term 3 must fail.
 	held(p.a, 3, 0)
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
@@ -321,7 +325,8 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// The archive voter stops voting if the object that stores its state is deleted or rolled back.
+// The archive stops acting as a Raft voter if the object that records its votes is deleted or replaced with an
+// older version.
 func TestLostRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -357,8 +362,8 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// A host whose Raft log is outdated can fetch the archive voter's log with Lift, which also starts a new term.
-// Lift fails for a host whose log is up to date.
+// A host whose Raft log is behind the log stored in the archive can fetch the newer log with Lift, which also
+// starts a new term. Lift fails for a host whose log is up to date.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)
@@ -366,7 +371,8 @@ func TestLift(t *testing.T) {
 	if index, last := log.Last(); err != nil || term != 5 || index != 4 || last != 4 {
 		t.Errorf("term %d, log to %d of term %d, %v", term, index, last, err)
 	}
-	// Host b cannot get the vote in term 5, because Lift made the archive voter vote for itself in that term.
+	// Host b cannot get the archive's vote in term 5. The Lift call above made the archive itself the candidate
+	// in that term, so its vote is already spent.
 	p.vote(p.b, 5, 4, 4, Voted)
 	if _, _, err := p.b.Lift(t.Context(), 5, 4, 4); err == nil {
 		t.Error("it leads although the host has all")
@@ -408,7 +414,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(_ *testing.T, text []byte) { _, _ = decode(text, voterID, make([]byte, KeySize)) })
 }
 
-// The voter information survives a round trip through the data directory, and Forget is idempotent.
+// Load reads back what Saved.Save wrote to a data directory, and calling Forget twice is not an error.
 func TestSaved(t *testing.T) {
 	dir := t.TempDir()
 	if s, err := Load(dir); err != nil || s.ID != "" {

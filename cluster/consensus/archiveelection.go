@@ -12,10 +12,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence returns the archive voter (an object store that casts the third vote) once no other voting host
-// has responded for Timing.Silence. If another host keeps responding, the archive's vote is unnecessary, and
-// awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node has no access to the archive
-// voter.
+// awaitSilence delays a request for the archive's vote until that vote is needed. The archive is a fallback
+// voter, used when no other voting host has responded for Timing.Silence. If another host keeps responding,
+// awaitSilence soon gives up and returns errNotNeeded. Otherwise it returns the client through which to request
+// the vote.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for started := time.Now(); a.c.Silence() < limit; {
@@ -35,9 +35,9 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection limits how long a denied pre-vote request to the archive voter is retried. Raft waits up to
-// twice its election timeout for votes, and that timeout is at least archiveElectionTimeout when the archive
-// votes.
+// longestElection is how long a candidate keeps retrying a pre-vote request that the archive has denied. It
+// matches the longest time that Raft waits for votes, which is twice the election timeout. The value assumes
+// the minimum election timeout, archiveElectionTimeout.
 const longestElection = 2 * archiveElectionTimeout
 
 // vote requests the archive's vote, or pre-vote, for this node in the given term. The archive denies a pre-vote
@@ -73,8 +73,9 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// Raft abandons its election as soon as a response carries a higher term. So pass the archive's term to
-	// Raft only if that term caused the denial, and never for a pre-vote.
+	// The archive, acting as a voter, may be in a higher term than this candidate. Reporting that term makes
+	// Raft abandon the election. Report it only if a real vote was denied because this candidate's term is too
+	// low. In all other cases, echo the candidate's own term.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -128,9 +129,11 @@ func (a *archiveVoter) catchUpLoop() {
 	}
 }
 
-// catchUp updates this node's Raft log from the newer log in the archive, for when the host that wrote that log
-// is gone. It acts as the archive voter: it gets this node's vote, sends the log as leader, and tells this node
-// to campaign. These steps are ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
+// catchUp updates this node's Raft log from a newer log in the archive, for when the host that wrote that log
+// is gone.
+//
+// Raft accepts entries only from a leader, so catchUp poses as one, using the archive's voter ID. It sends
+// ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
 func (a *archiveVoter) catchUp(ctx context.Context) error {
 	v := a.voter.Load()
 	if v == nil {
@@ -163,9 +166,9 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
-// send loads a Raft log that was read from the archive into this node's Raft instance. Raft accepts a log only
-// from a leader, so send issues RPCs in the name of the archive voter. It gets this node's vote in the given
-// term, replicates the log, and then tells this node to start its own election.
+// send loads a Raft log that was read from the archive into this node's Raft instance. Raft accepts entries
+// only from a leader, so send poses as a peer with the given ID. That peer wins this node's vote, replicates
+// the log, and then hands the leadership to this node.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

@@ -14,10 +14,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// archiveVoter handles the Raft RPCs addressed to the archive voter (an object store that casts the third
-// vote), so that Raft can treat the store as an ordinary peer. The store is normally contacted only when no
-// other host responds. Until then, replication requests to it block instead of failing, because errors would
-// make Raft back off.
+// archiveVoter lets Raft treat the archive as an ordinary peer that casts the third vote. It turns Raft's RPCs
+// to that peer into reads and writes of the object store.
+//
+// While another voting host responds, the archive is normally not needed and is not contacted. Replication
+// requests to it block during that time. They do not fail, because errors would make Raft back off.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
@@ -40,20 +41,20 @@ var (
 )
 
 const (
-	// stallTimeout is how long a Raft entry may stay uncommitted before the leader replicates it to the archive
-	// voter. This handles a follower that responds to heartbeats but cannot store entries, for example because
-	// its disk is full.
+	// stallTimeout is how long a Raft entry may stay uncommitted before the leader turns to the archive, as the
+	// third voter, to commit it. This handles a follower that responds to heartbeats but cannot store entries,
+	// for example because its disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long the leader's heartbeats to the archive voter succeed without a request to
-	// the object store. The period starts when the leader confirms that it was the last to write the voter's
-	// state. A primary that renews its lease in the archive uses a different period: the lease duration minus
-	// its safety margin.
+	// heartbeatCacheTTL saves requests to the object store when the archive acts as a Raft voter. After the
+	// leader has written to the archive, its heartbeats to that voter are acknowledged locally for this long.
+	// If the archive also grants the primary's lease, the period follows the lease duration instead.
 	heartbeatCacheTTL = 2 * time.Second
-	// candidacyDelay is the time that a new Raft leader typically needs to append the log entry that makes it a
-	// candidate for primary.
+	// candidacyDelay is the typical time between a new Raft leader's first two log entries. The first is Raft's
+	// no-op entry. With the second, the leader announces that it wants to become primary.
 	candidacyDelay = 20 * time.Millisecond
-	// snapshotThreshold limits the size of the Raft log that is copied to the archive. If a copy has more
-	// entries than this, the leader takes a snapshot to shorten later copies.
+	// snapshotThreshold keeps writes to the archive small when the archive acts as a Raft voter. Each write
+	// contains all log entries since the last snapshot. If there are more entries than this, the leader takes a
+	// new snapshot.
 	snapshotThreshold = 256
 	// archiveTimeout limits calls to the archive voter, because Raft's RPCs carry no context.
 	archiveTimeout = 30 * time.Second
@@ -63,8 +64,9 @@ const (
 // Raft's RPCs for that voter into reads and writes of the store. Pass nil if the voter is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
-// Silence returns the time since this node last got a response from any other voting host, or since startup if
-// it got none. If there is no other voting host, it returns the maximum duration.
+// Silence returns the time since this node last got a response from another Raft voter, or since startup if it
+// got none. The archive can also be a voter, but it does not count here. If no other node votes, Silence
+// returns the maximum duration.
 func (c *Consensus) Silence() time.Duration {
 	silent := time.Duration(1<<63 - 1)
 	for _, id := range c.Voters() {
@@ -81,13 +83,13 @@ func (a *archiveVoter) leads(term uint64) bool {
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until this node, as leader in the given term, needs the archive voter (an object store that
-// casts the third vote) and has access to it. The voter is needed in any of these cases:
+// await blocks until this node, as leader in the given term, needs the archive to act as the third Raft voter.
+// It then returns the client for that voter. The archive is needed in any of these cases:
 //   - No other voting host responds.
-//   - This node renews its lease as primary in the archive.
+//   - This node is the primary and depends on the archive for its lease.
 //   - A log entry stays uncommitted for stallTimeout.
 //
-// It returns errNotNeeded if the leadership ends or the voter is removed.
+// It returns errNotNeeded if the leadership ends or the archive is removed from the voters.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
 	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
@@ -115,8 +117,8 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append handles an AppendEntries request from this node, as leader, to the archive voter (an object store that
-// casts the third vote). It blocks until that voter is needed.
+// append handles an AppendEntries request that this node, as leader, sends to the archive as the third Raft
+// voter. The archive is only a fallback, so the request blocks until the leader needs it for a quorum.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -146,8 +148,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		// Raft sent no entries because it is idle. Delay returning to Raft, which would otherwise soon send
-		// another empty request to the archive.
+		// Raft has no new entries to replicate, and repeats such an empty request soon after this call returns.
+		// Pause here to slow down that loop, but stop as soon as there is a new entry.
 		a.awaitEntry(upTo, a.transport.idleInterval)
 	}
 	return nil
@@ -167,12 +169,11 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a Raft heartbeat to the archive voter may succeed without a request to the
-// object store. That is allowed in two cases:
-//   - This host recently confirmed, in the given term, that it was the last to write the voter's state.
-//   - Requests to the store are pending or failing, but for less than stallTimeout so far.
+// recentlyAcked reports whether a Raft heartbeat to the archive can be acknowledged locally, which saves a
+// request to the object store. It can if this host recently found its own write in place there, in the given
+// term. It also can during the first stallTimeout in which the store is slow or failing.
 //
-// A wrong true result only makes the Raft leader step down later, which does not affect safety.
+// Acknowledging too many heartbeats is safe: it only makes the leader step down later.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {
@@ -236,8 +237,8 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if len(next.Entries) > snapshotThreshold && a.snapshotting.CompareAndSwap(false, true) {
 			go func() { // exits at the latest when Raft shuts down
 				defer a.snapshotting.Store(false)
-				// Ignore the error. If the snapshot fails, the log stays too long, so the next call tries
-				// again.
+				// Ignore the error. If this snapshot fails, the next write of the Raft log to the archive
+				// triggers another attempt.
 				_ = c.raft.Snapshot().Error()
 			}()
 		}

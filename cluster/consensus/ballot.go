@@ -204,8 +204,9 @@ func (b *ballots) Get(key []byte) ([]byte, error) {
 	return b.current.Candidate, nil
 }
 
-// SetUint64 implements [raft.StableStore]. The term of a vote (keyVoteTerm) stays in memory until Raft
-// passes the candidate to Set, which writes both. Raft does not grant the vote before then.
+// SetUint64 implements [raft.StableStore]. Raft records a vote in two calls: SetUint64 with the term, then Set
+// with the candidate. The first call only keeps the term in memory, and the second writes both to disk. That is
+// safe because Raft grants the vote only after both calls.
 func (b *ballots) SetUint64(key []byte, value uint64) error {
 	switch string(key) {
 	case keyVoteTerm:

@@ -14,14 +14,16 @@ import (
 // not.
 func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 
-// Campaign makes this node, which must be a voter, start an election immediately, even if it has just heard
-// from the leader. Use it when the leader is known to be gone. The node sends itself the TimeoutNow request of
-// a leadership transfer. Campaign returns once the election has started; watch [Consensus.Changed] for the
-// result. On the leader it does nothing and returns true.
+// Campaign makes this node, which must be a voter, start an election immediately. Use it when the leader is
+// known to be gone. The election counts as a leadership transfer, so other voters take part even if they still
+// follow the old leader.
 //
-// If this node is already a candidate, Campaign does nothing and returns false. Its running election may fail,
-// because voters that still follow the old leader reject a candidate that merely timed out. Such a voter can
-// call Campaign itself instead.
+// Campaign returns once the election has started; watch [Consensus.Changed] for the result. On the leader it
+// does nothing and returns true.
+//
+// If this node is already a candidate, Campaign does nothing and returns false. That node's election may fail
+// if it began with an ordinary timeout, because voters that still follow the old leader reject it. Calling
+// Campaign on one of those voters still works.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -67,7 +69,9 @@ func (c *Consensus) Unhurried(on bool) error {
 	return c.reloadLocked()
 }
 
-// archiveElectionTimeout is the minimum election timeout when the archive votes.
+// archiveElectionTimeout is the minimum election timeout in a cluster that uses the archive as its third Raft
+// voter. Getting that vote takes slow requests to an object store, and Raft ignores a vote that arrives after
+// the timeout.
 const archiveElectionTimeout = 1500 * time.Millisecond
 
 // StandAlone makes a sole voter start an election immediately instead of waiting for the heartbeat timeout.

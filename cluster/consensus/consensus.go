@@ -18,8 +18,9 @@ import (
 type Consensus struct {
 	config Config
 	raft   *raft.Raft
-	// ready holds the same instance as the raft field, or nil during startup. Callbacks use it because they
-	// may run before that field is set.
+	// ready publishes the Raft instance to other goroutines, and is nil during startup. Raft's goroutines can
+	// call into this package before its constructor has returned. Such calls must use ready, because reading
+	// the plain raft field would race with its assignment.
 	ready      atomic.Pointer[raft.Raft]
 	voterCache atomic.Pointer[voterCache] // cached result of the Voters method
 	store      *raftboltdb.BoltStore

@@ -18,11 +18,14 @@ type heartbeatRouter struct {
 	// handler is Raft's function for handling a heartbeat outside its main loop. It is set during startup,
 	// before the fast path is enabled.
 	handler func(raft.RPC)
-	loop    chan raft.RPC // delivers RPCs to Raft's main loop, except heartbeats that are passed to handler
-	closed  <-chan struct{}
+	// loop delivers incoming RPCs to Raft's main loop. That includes any heartbeat that could change this
+	// node's term or role.
+	loop   chan raft.RPC
+	closed <-chan struct{}
 
-	// raft is the running Raft instance. It is nil during startup, until this router is subscribed to Raft's
-	// state changes. While it is nil, no heartbeat bypasses Raft's main loop.
+	// raft is the running Raft instance, used to check whether a heartbeat could change this node's term or
+	// role. It is nil until startup has subscribed to Raft's state changes. Until then, every heartbeat is
+	// queued for Raft like any other RPC.
 	raft  atomic.Pointer[raft.Raft]
 	calls sync.RWMutex // read-locked while handler runs
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// Lead blocks until this node is the leader. It returns a context that is canceled when that leadership
-// ends or Raft is closed. A leadership that starts and ends between two calls is not reported, but a caller
-// that holds the context always sees the end.
+// Lead blocks until this node is the leader. It returns a context that is canceled when this node loses that
+// leadership or Raft is closed. If the node gains and loses the leadership between two calls, Lead does not
+// report it.
 func (c *Consensus) Lead(ctx context.Context) (context.Context, error) {
 	for {
 		current, changed := c.leadership.get()
@@ -94,7 +94,9 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 // hashicorp/raft's own leadership transfer, which has a flaw: after two attempts to transfer to a hung node,
 // the leader rejects all changes, even if it is re-elected.
 func (c *Consensus) handOver(ctx, leading context.Context, target Member) error {
-	c.proposalMu.Lock() // waits for proposals in flight
+	// Wait for running proposals and block new ones, so that the Raft log stops growing while the next leader
+	// catches up.
+	c.proposalMu.Lock()
 	defer c.proposalMu.Unlock()
 	timeout := c.raft.ReloadableConfig().ElectionTimeout
 	replicating, cancel := context.WithTimeout(ctx, timeout)
@@ -155,16 +157,16 @@ func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 			return ErrNotLeader
 		}
 		select {
-		case <-time.After(time.Millisecond): // Retry shortly: Raft may still be replicating the last entry to the target.
+		case <-time.After(time.Millisecond): // Retry shortly: the next leader may not have received the last log entry yet.
 		case <-ctx.Done():
 			return fmt.Errorf("%w: it did not catch up with the Raft log in time", ErrTarget)
 		}
 	}
 }
 
-// pickTarget returns the voter to transfer leadership to. It requires a recent response, because an
-// unresponsive voter cannot be elected and the attempt would only block changes. A newly elected leader has
-// no responses yet, so pickTarget waits up to one heartbeat timeout.
+// pickTarget returns the voter to transfer leadership to. It picks only a voter that has responded recently. A
+// transfer to an unresponsive voter would fail, and would block all Raft proposals until it timed out. A newly
+// elected leader has no responses yet, so pickTarget waits up to one heartbeat timeout.
 func (c *Consensus) pickTarget(ctx context.Context, nodeID string) (Member, error) {
 	if !c.IsLeader() {
 		return Member{}, ErrNotLeader

@@ -82,14 +82,14 @@ func (c *Consensus) member(id raft.ServerID) (m Member, ok bool) {
 	return Member{}, false
 }
 
-// Settled waits until all earlier log entries are applied, and returns the log index of the newest
-// configuration. It must be called on the leader.
+// Settled waits until all earlier log entries are applied, and returns the log index of the current Raft
+// membership. It must be called on the leader.
 //
-// Pass the index to AddVoter, AddNonvoter, Demote or Remove to make that change conditional. The change fails
-// if the configuration has changed since Settled returned, for example through an earlier call that timed out.
+// Pass the index to AddVoter, AddNonvoter, Demote or Remove. That call then fails if the membership has changed
+// in the meantime. This guards against an earlier change that timed out but takes effect late.
 //
-// Settled returns 0 if this node has applied no configuration since it started or last restored a snapshot.
-// Passing 0 makes a change unconditional.
+// The index is 0 if this node has applied no membership entry since it started or last restored a snapshot.
+// Passing 0 disables the check.
 func (c *Consensus) Settled(ctx context.Context) (uint64, error) {
 	if err := c.Barrier(ctx); err != nil {
 		return 0, err
@@ -124,9 +124,12 @@ func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) err
 	})
 }
 
-// Remove removes a node from the configuration. It must be called on the leader and returns once the change is
-// committed. The removed node may never learn of its removal. A leader that removes itself steps down. If the
-// since argument is not 0, it must match the log index of the newest configuration; see [Consensus.Settled].
+// Remove removes a node from the Raft configuration. It must be called on the leader and returns once the
+// change is committed. The removed node may never learn of its removal. A leader that removes itself steps
+// down.
+//
+// To make Remove fail if the configuration has changed concurrently, pass the index returned by
+// [Consensus.Settled] as the last argument. Pass 0 to skip that check.
 func (c *Consensus) Remove(ctx context.Context, nodeID string, since uint64) error {
 	err := c.changeMembership(ctx, "remove", nodeID, func() raft.Future {
 		return c.raft.RemoveServer(raft.ServerID(nodeID), since, timeLeft(ctx))

@@ -18,8 +18,8 @@ import (
 // a restarted peer learn the commit index and lets Raft detect a broken connection.
 type dedupPipeline struct {
 	raft.AppendPipeline
-	// resendInterval is how long after sending a request the pipeline drops requests that carry nothing new. A
-	// failed heartbeat ends that period early.
+	// resendInterval limits how long redundant AppendEntries requests are suppressed. Once nothing has been
+	// sent for this long, the next request is sent even if it carries nothing new.
 	resendInterval  time.Duration
 	logChanged      *notify.Notifier
 	heartbeatFailed *notify.Notifier // notified when a heartbeat to this peer fails
@@ -31,20 +31,22 @@ type dedupPipeline struct {
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	// missed is closed by the first heartbeat failure since the pipeline last sent a request.
+	// missed is closed when a heartbeat to the peer fails. Each request that is sent replaces it with a new
+	// channel, so a closed channel means a failure after the latest request.
 	missed <-chan struct{}
-	// next is closed when the local Raft log changes. It is nil until the pipeline first drops a redundant
-	// AppendEntries request.
+	// The next channel wakes a paused replication goroutine: it is closed when the local Raft log changes. The
+	// await method creates it on first use, and replaces it after each change.
 	next <-chan struct{}
 	// idle counts the AppendEntries requests that were dropped as redundant since the local Raft log last
 	// changed.
 	idle int
 }
 
-// idleThreshold is how many redundant AppendEntries requests a pipeline drops after the last log change before
-// it counts as idle. An idle pipeline blocks Raft's replication goroutine, which would otherwise keep waking up
-// with nothing to send. The threshold is not zero because the commit index advances shortly after an entry is
-// stored. A blocked goroutine would send the new index late.
+// idleThreshold delays the pause of Raft's replication goroutine when there is nothing to send. After a log
+// change, the goroutine must make this many redundant AppendEntries calls before it is paused to save CPU time.
+//
+// The delay is needed because an entry is committed shortly after it is stored. A goroutine that paused
+// immediately would be late in sending the new commit index to the peer.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -121,10 +123,11 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await pauses Raft's replication to this peer while there is nothing to send. It is called for each request
-// that is dropped because it carries nothing new. After a log change, await does not block until it has been
-// called idleThreshold times. From then on it blocks until the log changes, a heartbeat fails, or
-// resendInterval has passed since the last request was sent.
+// await saves CPU time by blocking Raft's replication goroutine while there is nothing to send to the peer. It
+// returns when the log changes, a heartbeat fails, or the next periodic resend is due.
+//
+// The first few calls after a log change return immediately, so that Raft can send the new commit index
+// promptly; see idleThreshold.
 func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.logChanged.Next(), 0

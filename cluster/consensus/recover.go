@@ -124,11 +124,12 @@ func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err
 // that the other nodes have made without the recovered node.
 const recoveryGap = 1 << 20
 
-// skipAhead copies the newest snapshot to a much higher index and term, and raises this node's term to match.
-// As leader, this node then sends the snapshot to every node that still has the log from before the recovery.
+// skipAhead is the last step of [Recover], which forces this node to be the cluster's only member. It copies
+// the newest snapshot to a much higher index and term, and raises this node's term to match.
 //
-// Raft assumes that entries with the same index and term are identical. Without the jump, a node could appear
-// up to date although its entries predate the recovery or come from a leader that missed the recovery.
+// The former members may return with logs that differ from this node's. Raft assumes that entries with the same
+// index and term are identical, so it could mistake such a log for an up-to-date one. After the jump those logs
+// are clearly behind, and this node, as leader, replaces them with the snapshot.
 func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnapshotStore,
 	transport raft.Transport) (err error) {
 	all, err := snapshots.List()

@@ -10,10 +10,11 @@ const (
 	staleWithin = 500 * time.Millisecond
 )
 
-// retryStale sends an idempotent request and retries it as long as it fails quickly, at most once for each
-// connection that may be pooled. The reason is that pooled connections to a restarted peer fail on first use.
-// Raft requests each vote only once per election, so such a failure could cost an election timeout, which can
-// be seconds.
+// retryStale sends an idempotent request and retries it if it fails quickly. After a peer restarts, each pooled
+// connection to it fails on first use, so retryStale allows enough retries to use up the pool.
+//
+// This matters for vote requests. Raft sends each only once per election, so one failure could cost an election
+// timeout of several seconds.
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()

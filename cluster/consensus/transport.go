@@ -23,7 +23,8 @@ type streamLayer struct {
 	mux         *mux.Mux
 	peerTimeout time.Duration
 	refuse      func(nodeID string) bool
-	// started is closed when Raft's startup has finished. The refuse function must not be called earlier.
+	// started is closed when Raft's startup has finished. Accept waits for it, because deciding whether to
+	// admit a peer's connection requires Raft's membership.
 	started <-chan struct{}
 	ready   <-chan struct{} // closed when this node may participate in Raft
 	closed  chan struct{}   // closed by Close, which is called once
@@ -71,8 +72,8 @@ func (s *streamLayer) dial(ctx context.Context, address raft.ServerAddress) (net
 	return s.setUp(conn)
 }
 
-// errNotReady is returned by dial if the Config.Ready channel is not closed before the dial times out or the
-// transport closes.
+// errNotReady means that a dial gave up waiting for [Config.Ready], the signal that this node may take part in
+// Raft.
 var errNotReady = errors.New("this node is not participating in the cluster yet")
 
 // awaitReady blocks until this node may participate in Raft. It returns false if the stream layer or the
@@ -150,8 +151,9 @@ type peerTransport struct {
 	*raft.NetworkTransport
 	member  func(raft.ServerID) (Member, bool)
 	started time.Time
-	// idleInterval is the base delay for reducing idle traffic. Each heartbeat to a non-voter is delayed by
-	// this much. The pause between AppendEntries requests that carry nothing new is also derived from it.
+	// idleInterval slows down Raft traffic that is not urgent. Each heartbeat to a non-voter is delayed by this
+	// much. An AppendEntries request that carries nothing new is normally sent to a host only once per ten
+	// intervals.
 	idleInterval time.Duration
 	logChanged   *notify.Notifier // notified when the local log changes
 	// anyResponse is notified when another host responds to a vote request or to an AppendEntries request that
@@ -212,9 +214,9 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. A request to the archive voter (an object store that casts the
-// third vote) is handled as an AppendEntries request, and the data argument is ignored. That suffices because
-// an append writes this node's newest snapshot to the store along with the log.
+// InstallSnapshot implements [raft.Transport]. If the peer is the archive, acting as the third voter, the
+// request becomes an AppendEntries request. Every append to the archive already includes this node's newest
+// snapshot, so the snapshot data passed here is not needed.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
@@ -288,8 +290,8 @@ func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) 
 	return ok && time.Since(at) < within
 }
 
-// wake unblocks the failed replication requests that are waiting for the peer to respond; see
-// peerTransport.wait.
+// wake releases the AppendEntries calls that are blocked on the given peer. A call that cannot reach its peer
+// blocks instead of returning the error right away, so that Raft does not back off; see peerTransport.wait.
 func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.
@@ -308,9 +310,8 @@ func (t *peerTransport) wait(id raft.ServerID) {
 	}
 }
 
-// setLeading sets the context that is canceled when this node stops being the leader. The transport blocks a
-// failed replication request until the peer responds again, to avoid Raft's back-off. Canceling the context
-// unblocks those requests.
+// setLeading gives the transport a context that is canceled when this node stops being the leader. The
+// cancellation releases the AppendEntries calls that are blocked waiting for an unreachable peer.
 func (t *peerTransport) setLeading(ctx context.Context) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
