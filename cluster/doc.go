@@ -10,38 +10,41 @@
 //	   └───────────────────────────┴─────(lease or leadership lost)──────┘
 //
 // This package holds the roles and the operations that callers request. Its subpackages do the rest:
-//   - member connects the nodes (RPC, gossip and Raft over one port with mutual TLS) and holds the replicated
-//     state.
-//   - founding chooses the node that bootstraps a cluster, and joining adds members.
-//   - lease holds the rules of the primary's lease, promise runs them, and adaptive adjusts the timing.
-//   - succession starts an election when the primary is unresponsive, and promote chooses the positions from
-//     which a new primary continues.
-//   - reconfig changes the voters, and lets the archive be the third voter of a two-host cluster.
-//   - rotation changes the cluster token.
-//   - recovery turns a stopped node into a single-node cluster after the quorum is lost.
+//   - Package member connects the nodes and holds the replicated state. RPC, gossip and Raft share one port
+//     with mutual TLS.
+//   - Package founding chooses the node that bootstraps a cluster.
+//   - Package joining adds members.
+//   - Package lease defines the timing rules of the primary's lease.
+//   - Package promise grants and renews leases according to those rules.
+//   - Package adaptive adjusts the length of the lease.
+//   - Package succession starts an election when the primary is unresponsive.
+//   - Package promote chooses the positions from which a new primary continues.
+//   - Package reconfig changes the voters, and lets the archive be the third voter of a two-host cluster.
+//   - Package rotation changes the cluster token, the secret with which the nodes authenticate each other.
+//   - Package recovery turns a stopped node into a single-node cluster after the quorum is lost.
 //
 // # Invariants
 //
 //   - At most one node may write at any instant, and each epoch has at most one primary. This depends only on
-//     the lease (package lease), never on Raft's timers.
-//   - A primary's term starts only after a quorum of voters has reported its database positions. Each voter
-//     first promises durably to accept nothing from a lower epoch.
-//   - A candidate that has not heard from the last primary during its term, for example because of a restart,
-//     also waits for that primary's positions. It waits up to a few seconds. If the quorum depends on a witness
-//     (see below), it waits until that primary returns or an operator removes it (lastprimary.go).
+//     the lease, never on Raft's timers.
+//   - A primary's term starts only after a quorum of voters has reported its database positions. Before it
+//     reports, each voter records on disk that it will accept nothing from a lower epoch.
+//   - A witness is a voter without databases. It votes and grants leases, but never counts as a replica and is
+//     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
+//     has all the acknowledged commits (package reconfig).
+//   - A candidate may not have heard from the last primary during that primary's term, for example because of a
+//     restart. It then also waits for that primary's positions, for up to a few seconds. If the quorum depends
+//     on a witness, it waits until that primary returns or an operator removes it (lastprimary.go).
 //   - No node campaigns against a primary whose lease may still be renewed, unless Raft's own timeouts expire.
 //   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two
 //     consecutive candidates always overlap.
-//   - A restarting member neither votes nor promises until it has asked the others whether another process has
-//     its identity (package joining).
+//   - A restarting member first asks the others whether another process has its identity. Until then, it
+//     neither votes nor grants leases (package joining).
 //   - While failover is paused and the last primary is still a member, only that node or the target of a
 //     switchover requests positions. Any other Raft leader tries to transfer leadership to one of them.
-//   - A witness is a voter without databases. It promises like any voter, but never counts as a replica and is
-//     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
-//     has all the acknowledged commits (package reconfig).
 //   - Among nodes that are started with the same configuration, only the one that collects the durable votes of
 //     a majority bootstraps the cluster. Each node has one vote.
-//   - A node reports an epoch as fenced (closed to writes) in two cases. Either [Data] has ended the term
+//   - A node reports an epoch as fenced, or closed to writes, in two cases. Either [Data] has ended the term
 //     without an error, or a quorum responded to the epoch's candidate and that candidate never became primary.
 //     If the node dies or hangs, its watchdog process can report in its place ([Spokesman]).
 //
@@ -56,7 +59,7 @@
 //
 //	accept  every node accepts the new token as well as the old one
 //	use     every node authenticates with the new token, and confirms after it has drained
-//	        and replaced its connections; the archive has proofs for both tokens
+//	        and replaced its connections; either token proves ownership of the archive
 //	retire  every node accepts only the new token and closes all other connections
 //
 // Any two members therefore have a token that both accept. No phase depends on a particular leader or on a

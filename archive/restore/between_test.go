@@ -14,9 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a restore by time fails if the first segment after the target time is dated
-// minutes into the future. The primary's clock must have run ahead, so that segment's commits may really have
-// preceded the target. The restore succeeds once the segment's date is only seconds away.
+// TestDatedAhead checks that a restore by time distrusts commit times that lie in the future. The segment after
+// the target time is dated minutes ahead of the current time. The primary's clock must have been wrong, so
+// those commits may really precede the target, and the restore must fail. It must succeed once the current time
+// is within seconds of the segment's date.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -61,9 +62,10 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween checks restore targets that lie between two restore points. A target TXID must yield an
-// error that names both points. A target time must do so only if it falls in a gap of the archive. With
-// Target.Before, the restore must select the earlier point instead of failing.
+// TestMomentsBetween checks restores to a target between two restore points. A TXID target must fail with an
+// error that names both points. A time target must fail in the same way if it falls in a gap of the archive,
+// and otherwise selects the earlier point. With the Before option set, the failing cases must select the
+// earlier point too.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }

@@ -55,9 +55,9 @@ func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	return all
 }
 
-// TestEveryDamageIsTold damages each object in turn, in several ways. A restore must then return either the
-// correct database or an error. Check must report the damage, except for the removal of the objects in the
-// undetectable map.
+// TestEveryDamageIsTold damages each archived object in turn, in several ways. A restore must then return
+// either the correct database or an error, and Check must report the damage. A few objects are known to leave
+// no trace when deleted, so Check may miss their deletion.
 func TestEveryDamageIsTold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -119,8 +119,8 @@ var undetectable = map[string]bool{
 	// Removing one of these segments goes unnoticed, because another compaction level holds the same
 	// transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	// The gap left by this segment ends at a snapshot. Such a gap is not reported, because its transactions may
-	// never have been archived.
+	// Removing this segment leaves a gap that ends at a snapshot. A healthy archive can have such a gap too,
+	// because a primary can skip commits by uploading a snapshot instead.
 	"1/0/4-4":   true,
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.

@@ -244,8 +244,8 @@ func TestFileSurvivesPowerLoss(t *testing.T) {
 		if b, err := os.ReadFile(path); err != nil || !bytes.Equal(b, w.At(1, 3)) {
 			t.Fatalf("round %d: %d bytes are not the database: %v", round, len(b), err)
 		}
-		// Overwrite the restored file. Otherwise the next iteration could lose its restore in the power failure
-		// and still find the expected content.
+		// Overwrite the restored file, so that the next iteration starts with wrong content. Otherwise that
+		// iteration would pass even if its own restore never reached the disk.
 		write(t, path, "something else")
 	}
 }

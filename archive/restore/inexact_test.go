@@ -21,9 +21,9 @@ func TestInexact(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\n30s 2-6\nraw 7-7 8-8\nepoch 2 parent 1 branch 8\nraw 9-10 13-14")
 	for _, tt := range []struct {
-		// The target time is half a second after the commit whose TXID is in the first field. The second field
-		// is the expected restore point. The third is the following restore point that an inexact plan must
-		// report, or 0.
+		// Each case restores to a time half a second past the commit with TXID "after". The restore must stop
+		// at "want". If the plan is inexact, it must name "next" as the following restore point, where 0 means
+		// none.
 		after, want, next walstream.TXID
 		inexact           bool
 	}{{1, 1, 6, true}, {5, 1, 6, true}, {6, 6, 0, false}, {7, 7, 0, false}, {9, 8, 10, true}, {11, 10, 0, true}} {

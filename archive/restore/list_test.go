@@ -106,7 +106,8 @@ func TestCheckComparesObjects(t *testing.T) {
 	if checked, err := source.Check(t.Context(), 1, nil); err != nil || len(checked.Problems) != 0 || checked.Objects != 3 {
 		t.Fatalf("%v %v", checked, err)
 	}
-	// Substitute an intact segment of another database, with its own metadata.
+	// Replace one segment, content and metadata, with the same segment from another database's archive. The
+	// replacement is valid in itself but does not fit its neighbors.
 	key := w.Key(1, 0, 2, 3)
 	o, err := other.Stat(t.Context(), key)
 	if err != nil {

@@ -232,7 +232,8 @@ func (l *litestream) compareBoundaries(st store.Store, source *restore.Source, u
 	}
 }
 
-// Litestream can restore from an epoch folder that holds a snapshot, with the same result as lsnode.
+// The archive stores each epoch in its own folder. Litestream can restore from such a folder if it holds a
+// snapshot, and gets the same database as lsnode.
 func TestLitestreamRestoresAnEpoch(t *testing.T) {
 	l := newLitestream(t)
 	for _, kind := range []string{"directory", "s3"} {
@@ -254,8 +255,8 @@ func TestLitestreamRestoresAnEpoch(t *testing.T) {
 				got := l.restore(theirs)
 				var want []byte
 				if last == "9" {
-					// Litestream reads only epoch 1's folder, so it restores past transaction 5, where epoch 2 branched
-					// off.
+					// Epoch 2 abandoned epoch 1's transactions 6 to 9. Litestream sees only epoch 1's folder,
+					// so it restores them anyway.
 					want = w.At(1, 9)
 				} else {
 					want = w.At(2, 30)

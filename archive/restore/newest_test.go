@@ -78,8 +78,8 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-// If an object turns out to be damaged during a restore, Point.Use restarts the restore from another
-// destination.
+// A database is archived in several places. If a restore finds a damaged object in one archive, Point.Use
+// restarts the restore from another archive.
 func TestUse(t *testing.T) {
 	var places []restore.Place
 	for _, url := range []string{"first", "second", "third"} {

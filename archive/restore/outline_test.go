@@ -38,7 +38,8 @@ type busyArchive struct {
 	st    *store.Memory
 	epoch walstream.Epoch
 	end   walstream.TXID
-	done  map[layout.Level]walstream.TXID // highest TXID covered at each compaction level
+	// done holds, for each compaction level, the last TXID of the newest segment written at that level.
+	done map[layout.Level]walstream.TXID
 }
 
 func (b *busyArchive) put(s layout.Segment) {

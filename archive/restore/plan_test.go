@@ -59,8 +59,9 @@ func naive(c Chain, target walstream.TXID) (boundary, base walstream.TXID, steps
 		return boundary, 0, 0
 	}
 	reached := map[walstream.TXID]int{base: 1}
-	// Compute the fewest objects needed to reach each TXID, as in the Bellman-Ford algorithm. A shortest path
-	// uses each object at most once, so one pass per object suffices.
+	// Compute the fewest objects needed to reach each TXID, as in the Bellman-Ford algorithm. After n passes,
+	// all shortest paths of up to n objects are known. No path uses an object twice, so as many passes as there
+	// are objects suffice.
 	for range counts {
 		for _, o := range counts {
 			for at, n := range reached {

@@ -37,8 +37,9 @@ func TestRestorePoints(t *testing.T) {
 	}
 }
 
-// Restore planning must not miss segments at compaction levels above the default three. An Outline selects the
-// objects to list for the next plan, so it must include level 5 if a segment is there.
+// Restore planning must not miss segments at unusually high compaction levels. To save time, planning lists
+// only the parts of the archive that the previous plan's Outline names. If that plan used a segment at level 5,
+// the next listing must include level 5.
 func TestOutlineOfHighLevels(t *testing.T) {
 	f := &Folder{Objects: []Object{
 		{Segment: layout.Segment{Level: 5, Min: 2, Max: 9}},

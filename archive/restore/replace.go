@@ -93,10 +93,10 @@ func (s *existingFiles) copyOwnership(f *os.File) error {
 	return durable.TakeOver(f, info)
 }
 
-// removeWithSidecars removes the old database and its -wal, -shm and -journal files, because SQLite would
-// apply those to the new database and corrupt it. If none of these sidecar files exists, it leaves the
-// database for the rename to replace. The database is removed first, so that it is never seen without its
-// sidecar files.
+// removeWithSidecars prepares path for a restored database, which the caller then renames into place. SQLite
+// would apply leftover -wal, -shm and -journal files to the new database and corrupt it. If any of these
+// sidecar files exist, removeWithSidecars deletes them along with the old database. The database goes first, so
+// that it is never seen without them.
 func (s *existingFiles) removeWithSidecars(path string) error {
 	if len(s.sidecars) == 0 {
 		return nil

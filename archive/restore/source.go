@@ -149,8 +149,9 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list records in f the stored objects whose keys start with prefix and sort after the given key. The "within"
-// parameter is prefix relative to the folder, such as "0000/".
+// list lists the objects under a key prefix and adds them to f. If after is not empty, only greater keys are
+// listed. The caller passes the prefix in two forms: prefix is the full form, and within is relative to f's
+// folder, such as "0000/".
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {
@@ -178,8 +179,8 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain reads the folder of the given epoch, or the newest folder that is not empty if epoch is 0. It returns
-// the folder as a Chain of one element. For a Litestream replica it ignores epoch.
+// chain starts a [Chain] by reading the archive folder of a single epoch. Passing epoch 0 selects the newest
+// folder that is not empty. A Litestream replica has no epochs, so it is read as one folder.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)
@@ -209,8 +210,8 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
 }
 
-// extend reads the folder of the epoch that the oldest epoch in c continues, and returns c with that folder
-// appended.
+// extend goes back one epoch in the database's history. It reads the archive folder of the parent of c's oldest
+// epoch, and returns c with that folder appended.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	f, err := s.Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {

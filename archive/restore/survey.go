@@ -22,18 +22,21 @@ type Range struct {
 // survey is the listing of all of a database's folders in the archive, one per epoch.
 type survey struct {
 	chain Chain
-	// others holds the readable epoch folders that are not in chain, such as those of abandoned timelines.
+	// others holds the readable folders of epochs that were not reached by following the current timeline
+	// backward. An example is an epoch that a failover abandoned.
 	others []*Folder
-	// lost is the error from reading an earlier epoch on the newest epoch's timeline. It is nil if all those
-	// epochs were read. It is also nil if the unreadable epoch is entirely gone and the newest state does not
-	// need it.
+	// lost is the error that prevented reading the current timeline back to its start, if any. An old epoch
+	// that is entirely gone is not an error, unless it is needed to restore the newest state.
 	lost error
-	errs []error // Errors from reading the folders that are not in chain, such as those of abandoned timelines.
+	// errs holds the errors from reading epochs that were not reached by following the current timeline
+	// backward.
+	errs []error
 }
 
-// survey lists the folder of every archived epoch: first those on the newest epoch's timeline, then the others.
-// If an earlier epoch on that timeline is entirely gone, survey assumes that retention deleted it. But if
-// restoring the newest state needs that epoch, survey records the error in the result's lost field.
+// survey lists the objects of every archived epoch. It follows the current timeline backward from the newest
+// epoch, and then reads the remaining epochs. Missing or damaged manifests of older epochs are recorded in the
+// result instead of failing the call. An old epoch may be entirely gone because retention deleted it. That
+// counts as a problem only if the newest state cannot be restored without it.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -68,8 +71,9 @@ func (s *Source) survey(ctx context.Context) (*survey, error) {
 	return all, nil
 }
 
-// followParents appends the earlier epochs of the newest epoch's timeline to all.chain, newest first. It stops
-// at the start of the timeline, or at an epoch whose manifest is missing, damaged or cannot be decrypted.
+// followParents walks the current timeline backward, from each epoch to its parent, and adds each parent's
+// folder to the survey. It stops at the first epoch of the timeline, or at a manifest that is missing, damaged
+// or cannot be decrypted.
 func (s *Source) followParents(ctx context.Context, all *survey) error {
 	for all.chain.last().Manifest.Parent != 0 {
 		longer, err := s.extend(ctx, all.chain)
@@ -92,8 +96,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// has reports whether v already accounts for the epoch as part of the newest timeline. Either the epoch's
-// folder was read, or the error from reading it was recorded.
+// has reports whether the survey already visited the epoch while following the current timeline backward. An
+// epoch also counts as visited if the survey recorded an error for it there.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -146,9 +150,12 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the missing segments in the epochs that the plan was made from: the gaps between two segments
-// of the same compaction level. A gap counts even if segments of another level cover its transactions, but not
-// if it ends at a snapshot. The result is valid only if the plan was made from a listing of all objects.
+// Holes returns the segments that are missing from the archive folders that were listed for the plan. That
+// listing must have included all objects.
+//
+// A hole is a gap between two segments of the same compaction level, even if another level has the missing
+// transactions. A gap that ends at a snapshot is ignored, because its transactions may never have been
+// archived.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)

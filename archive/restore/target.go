@@ -17,17 +17,15 @@ import (
 // Target specifies the point to which a database is restored. The zero value means the end of the archive. At
 // most one of TXID and Time may be set.
 //
-// A target after the last archived transaction yields an error wrapping [ErrTooLate] if it is a TXID or a
-// future time. A past time after the last commit is valid, because an idle database was still in that state.
-// [Plan.Newest] is then true.
+// A TXID beyond the end of the archive, or a time in the future, yields [ErrTooLate]. A past time after the
+// last commit is valid, because an idle database was still in that state. [Plan.Newest] is then true.
 //
-// If the archive lacks the exact target, the error wraps [ErrBetween] and names the nearest restore points. For
-// example, a TXID inside a segment cannot be restored, because a segment merges its transactions and is applied
-// as a whole. A long archive outage can also leave a gap, if the primary discards commits before it can upload
-// them. A time inside a segment is normally not an error: it selects the previous restore point and sets
-// [Plan.Inexact].
+// A segment is applied as a whole, so a restore can stop only where a segment or snapshot ends. These are the
+// restore points. A TXID between two of them yields [ErrBetween], and the error names both. So does a time in a
+// gap of the archive, which a long archive outage can leave. A time inside a segment normally selects the
+// previous restore point and sets [Plan.Inexact].
 //
-// Setting the Before field suppresses both errors.
+// To get the nearest earlier restore point instead of ErrTooLate or ErrBetween, set [Target.Before].
 type Target struct {
 	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.
@@ -38,12 +36,12 @@ type Target struct {
 	Epoch walstream.Epoch
 }
 
-// boundaryAt returns the newest restore point committed at or before t. It also returns the chain, extended
-// with any older folders that it had to read.
+// boundaryAt returns the TXID of the newest restore point committed at or before t. The chain holds the epochs
+// that have been listed so far. boundaryAt lists older epochs as needed and returns the extended chain.
 //
-// Commit times ascend, so only a few objects are queried. In archives written by earlier lsnode versions,
-// times can decrease where a clock was set back. The search starts at the newest objects because later
-// times are more likely to be correct.
+// Commit times normally ascend, so the search queries only a few objects. In archives written by earlier lsnode
+// versions, however, times drop where a clock that ran fast was set back. The search starts at the newest
+// objects, so that it prefers the times recorded after such a correction.
 func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
 	for i := 0; ; i++ {
 		boundary, err := s.searchByTime(ctx, chain[i].ends(chain.limit(i)), t)
@@ -53,9 +51,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// No restore point is old enough yet, so continue with the preceding epoch. If that epoch is missing
-		// and the later epochs have their own snapshot, assume that retention deleted it. The target time is
-		// then too early.
+		// Every restore point so far is later than the target time, so search the preceding epoch. That epoch
+		// may be missing. If the newer epochs can be restored without it, retention has probably deleted it. In
+		// that case, report that the target time is older than the archive.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -67,9 +65,9 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 	}
 }
 
-// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target lies after the last archived
-// transaction. A target time is rejected only if it is also in the future. The chain argument must include all
-// epochs that a restore to the target needs.
+// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. A time
+// in the past always passes, because the database may have been idle since its last commit. The chain must
+// include all epochs that a restore to the target needs.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -134,9 +132,8 @@ func (f *Folder) ends(limit walstream.TXID) []Step {
 	return ends
 }
 
-// timeOf returns the time of the newest commit in an object. It uses lsnode's metadata if present, and
-// otherwise the LTX header. The header survives copying, whereas a copied file's modification time does
-// not.
+// timeOf returns the time of the newest commit in an archived segment or snapshot. It takes the time from the
+// object's metadata if lsnode stored any, and otherwise from the LTX file header.
 func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 	if !step.Folder.Litestream() {
 		o, err := s.store.Stat(ctx, step.Key())

@@ -13,17 +13,18 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is the longest pause between two polls after which the cached end of the archive is still
-// trusted. During a longer pause, new segments may have been written, compacted and deleted unnoticed. The
-// limit does not apply if an uncompacted segment is cached, because the poll then checks that this segment
-// still exists.
+// maxUnobserved is how long the cached end of the archive stays valid without a poll. During a longer pause,
+// new segments could be written, compacted and deleted unnoticed.
+//
+// The limit applies only if the cache holds no uncompacted segment. Otherwise a poll can detect such deletions:
+// segments are deleted oldest first, so the cached segment would be gone too.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that a poll normally lists only the newest objects instead of
 // the whole archive.
 type tip struct {
-	// folder is the newest epoch's folder. To keep the cache small, its Objects hold only the newest
-	// uncompacted segments, at most maxRawSteps of them.
+	// folder describes the archive folder of the newest epoch. To save memory, its object list is trimmed to
+	// the most recent uncompacted segments.
 	folder Folder
 	// snapshot is the newest epoch's latest object that holds the entire database. It is zero if that epoch has
 	// none.
@@ -41,8 +42,9 @@ type tip struct {
 // [ErrNoDatabase] or [ErrMissing] if nothing is archived.
 func (t *Trail) Head(ctx context.Context) (Head, error) { return t.head(ctx, false) }
 
-// head updates the cached end of the archive and returns the database's newest archived state. If mayProbe is
-// set, the store may guess the names of new segments instead of listing them; see [Trail.Poll].
+// head polls the archive and returns the database's newest archived state. Listing a large directory is slow on
+// an SFTP server. If mayProbe is set, such a store may instead test likely file names to find new segments; see
+// [Trail.Poll].
 func (t *Trail) head(ctx context.Context, mayProbe bool) (Head, error) {
 	valid, err := t.refreshTip(ctx, mayProbe)
 	if err == nil && !valid {
@@ -86,7 +88,9 @@ func (s *Source) loadTip(ctx context.Context) (*tip, error) {
 			t.last = step
 		}
 	}
-	folder := *t.last.Folder // a copy without objects, so that the full listing can be freed
+	// Keep a copy of the last segment's folder without its object list. The list can be large, and a pointer to
+	// the original folder would keep it in memory.
+	folder := *t.last.Folder
 	folder.Objects, t.last.Folder = nil, &folder
 	if t.head, err = s.readHead(ctx, t, t.last); err != nil {
 		return nil, err
@@ -101,14 +105,17 @@ func (s *Source) loadTip(ctx context.Context) (*tip, error) {
 	return t, nil
 }
 
-// lastRawSteps returns a copy of the last maxRawSteps objects.
+// lastRawSteps trims a list of uncompacted segments for caching. It returns a copy of the newest ones, at most
+// maxRawSteps of them.
 func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead reads the database's state at the end of the given segment or snapshot. For a Litestream replica,
-// the result has fingerprints (the size and trailer of an object) instead of a checksum. The first describes
-// the given object. The second describes the newest snapshot, and is copied from t if t has it.
+// readHead returns the database's state at the end of the given segment or snapshot.
+//
+// For a Litestream replica, the state is identified by fingerprints of objects instead of a database checksum.
+// The result then has a fingerprint of the given object, followed by that of the newest snapshot if it is
+// already cached.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
@@ -134,9 +141,10 @@ func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) 
 	return h, nil
 }
 
-// refreshTip updates the cached end of the archive, t.tip, with the uncompacted segments that were archived
-// since the last poll. It returns false if the cache must be loaded from scratch instead. That happens, for
-// example, if there is a new epoch, or if the last cached object was deleted or replaced.
+// refreshTip brings the cached end of the archive up to date cheaply, by looking for segments uploaded since
+// the last poll. It returns false if the cache must be reloaded from a full listing instead. That happens, for
+// example, if there is a new epoch, or if the last cached object was deleted or replaced. See [Trail.Poll] for
+// the faster search that mayProbe allows.
 func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err error) {
 	tip := t.tip
 	if tip == nil || len(tip.folder.Objects) == 0 && time.Since(tip.polled) > maxUnobserved {
@@ -187,11 +195,12 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the archive has a newer epoch than the one cached in t, or a snapshot
-// later than the given TXID. It records other new snapshots in t. For a Litestream replica, any new snapshot
-// makes the result true, because the caller must read its trailer to identify the replica's history.
+// hasNewSnapshotOrEpoch reports whether the cached end of the archive, t, must be reloaded. That is the case if
+// the archive has a new epoch, or a snapshot beyond the given TXID. For a Litestream replica, any new snapshot
+// requires a reload, because it may start a different history. A new snapshot that requires no reload is
+// recorded in t.
 //
-// One listing suffices, because snapshots and newer epochs sort after all segments of the newest epoch.
+// One listing finds both, because snapshots and newer epochs sort after all segments of the cached epoch.
 func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstream.TXID) (bool, error) {
 	prefix, snapshots := s.database+"/", t.folder.Level(layout.LevelSnapshot)
 	if t.folder.Litestream() {

@@ -25,8 +25,8 @@ var (
 	ErrBehind = errors.New("the archive is older than the replica")
 )
 
-// maxRawSteps is the number of recent uncompacted segments that a Trail caches. For a replica that is further
-// behind, the Trail lists the archive again and can use compacted segments.
+// maxRawSteps is how many recent uncompacted segments are cached between polls of the archive. If a replica
+// needs older segments than these, its update is planned from a new listing of the archive.
 const maxRawSteps = 100
 
 // Trail polls one archive destination for the newest state of a database, and plans how to update a replica to
@@ -35,12 +35,14 @@ type Trail struct {
 	source *Source
 	tip    *tip // the cached end of the archive; nil if the next poll must load it
 	avoid  avoided
-	probe  probe.Tail // state for guessing the names of new segments; see [Trail.Poll]
+	// probe holds the state for finding new segments on an SFTP server by testing likely file names, which
+	// avoids a slow directory listing; see [Trail.Poll].
+	probe probe.Tail
 }
 
-// avoided holds the keys of archive objects to leave out of future restore plans. When an incremental update of
-// a replica finds damaged data, the keys of all objects in that update replace the set. A successful download
-// clears the set.
+// avoided is a set of archive objects that may be damaged and are left out of restore plans. When an
+// incremental update of a replica fails on damaged data, the set is reset to all objects that the update used.
+// A successful download clears the set.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -49,10 +51,12 @@ type avoided struct {
 // NewTrail returns a Trail for the database that s reads.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next polls the archive with [Trail.Head] and then plans a replica's update with [Trail.Plan]. The error wraps
-// [ErrBehind] if the archive's newest state is older than the given position. This check is skipped for a
-// Litestream backup. Next cannot detect that the archive belongs to another cluster. If that is possible, the
-// caller must call Head and compare the clusters itself.
+// Next polls the archive and returns a plan that updates a replica from the given position. It combines
+// [Trail.Head] and [Trail.Plan]. If the replica is ahead of an lsnode archive, the error wraps [ErrBehind]. A
+// Litestream backup never yields ErrBehind.
+//
+// Next does not check which cluster wrote the archive. A caller that needs this check must call Head and
+// compare the clusters itself.
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -89,8 +93,9 @@ func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return plan, why, nil
 }
 
-// Write executes a plan returned by Plan or Next, as [Write] does. If an incremental plan fails on a damaged
-// object, the next plan avoids all objects of that plan.
+// Write downloads the objects of a plan from Plan or Next and writes their pages to w; see the function
+// [Write]. If an incremental update fails on damaged data, the Trail remembers every object that the update
+// used. It plans the retry without those objects.
 func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options) (Result, error) {
 	r, err := Write(ctx, t.source.store, plan, w, o)
 	if err == nil {
@@ -104,11 +109,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the segments that bring a replica from the given position to the newest archived state in c. If
-// the replica needs a full restore instead, next returns the reason.
+// next returns the segments that bring a replica from the given position to the newest archived state. If
+// segments alone cannot do that, it returns the reason why a full restore is needed.
 //
-// The caller must already know that the replica is not at that state. So if c ends at or before the replica's
-// TXID, the replica must have commits that c lacks, and next reports a diverged history.
+// Do not call next for a replica that is already up to date. If the archive has nothing after the replica's
+// TXID, next reports that their histories have diverged.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -139,8 +144,9 @@ func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step)
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// planFromChain is the slow path of [Trail.Plan]. Instead of using the cached segments, it lists the folders of
-// as many epochs as the plan requires.
+// planFromChain plans the update of a replica from a new listing of the archive. It is the slow path of
+// [Trail.Plan], used when the cached segments are not enough. It lists the newest epoch first, and older epochs
+// only as needed.
 func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
@@ -161,8 +167,9 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		// The archive has newer segments, but planning skips them all because an earlier download of them found
-		// damaged data. Report that damage instead of a diverged history.
+		// The archive has newer segments, but they were left out because a download of them found damage.
+		// Without them, the archive seems to have nothing after the replica's position, which looks like a
+		// diverged history. Report the real cause, the damage.
 		return nil, nil, t.avoid.why
 	}
 	if why == nil {
@@ -179,8 +186,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 		}
 	}
 	plan, err = MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64)
-	// Segments are missing after the replica's position, and a full restore would get no further. Report the
-	// gap.
+	// Segments are missing after the replica's position. If a full restore cannot get past that position
+	// either, it is pointless, so report the missing segments.
 	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID {
 		err = why
 	}
@@ -190,8 +197,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	return plan, why, nil
 }
 
-// without returns c without the objects recorded in a, which were part of a download that found damaged data.
-// It does not modify c.
+// without returns the chain minus the objects that are suspected of being damaged. It does not modify the
+// original chain.
 func (a avoided) without(c Chain) Chain {
 	if a.why == nil {
 		return c

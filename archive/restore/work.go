@@ -18,13 +18,15 @@ import (
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	// owned holds the set of pages to write for each chunk (a range of the object's pages), by index within the
-	// chunk. The other pages are skipped because a newer object has them or the database has shrunk.
+	// owned records which pages of this segment or snapshot to write to the restored database. The file is
+	// processed in chunks, and each chunk has a bitmap with one bit per page. A bit is clear if a newer file
+	// has that page or the database has shrunk.
 	owned []bitmap
 	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it
 	left  atomic.Int64   // number of unprocessed chunks
-	// done is called once the object is fully processed, so that the prefetcher may open another object.
+	// done must be called once this segment or snapshot has been processed and verified. Only a limited number
+	// are open at a time, and the call lets the next one be opened.
 	done func()
 }
 

@@ -25,9 +25,9 @@ type Options struct {
 	// Mark is the value for byte 18 of page 1, SQLite's write version, which can make the file read-only. By
 	// default the archived value is kept, which is [sqlitefile.MarkWAL] in lsnode's archives.
 	Mark byte
-	// Sums, if not nil, receives the checksum of every page written. The checksum of page 1 is computed before
-	// the Mark option changes that page's header. Sums is called concurrently and in no particular order.
-	// [pagesum.Table.Set] is suitable.
+	// Sums, if not nil, receives the checksum of every page written. For page 1, this is the checksum of the
+	// page as archived, even if the restore changes its header. Sums is called concurrently and in no
+	// particular order. [pagesum.Table.Set] is suitable.
 	Sums func(no uint32, sum walstream.Checksum)
 	// Progress, if not nil, receives progress updates, from one goroutine at a time.
 	Progress func(Progress)
@@ -172,9 +172,9 @@ func (e *execution) checkOrder(o, newer *opened) error {
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
 }
 
-// adjacent checks that the database checksum at the end of object a equals the one at the start of object b.
-// Each object is passed together with its metadata. The check is skipped if b does not start right after a, or
-// if either has no recorded checksums.
+// adjacent checks that two consecutive archive files fit together: the second must start with the database
+// checksum that the first ends with. Each file is followed by its metadata in the arguments. The check is
+// skipped if their TXIDs are not consecutive, or if either has no recorded checksums.
 func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) error {
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
@@ -214,8 +214,8 @@ func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*o
 	return work, nil
 }
 
-// complete checks that every page except SQLite's lock-byte page was found in an object. It does not check
-// incremental plans.
+// complete checks that a full restore has found every page of the database in the archive, apart from SQLite's
+// unused lock-byte page. An update of an existing replica needs only the changed pages, so it is not checked.
 func (e *execution) complete() error {
 	if e.plan.After != 0 {
 		return nil

@@ -11,12 +11,13 @@ import (
 // effect.
 type Fault struct {
 	// Kind, Key, Skip and Times select the calls that the fault applies to.
-	Kind  Kind   // Request kind to match; empty matches all kinds. Replace counts as KindPut.
-	Key   string // path.Match pattern for the key (for List, the prefix); empty matches all
-	Skip  int    // number of matching calls to let through first
-	Times int    // number of matching calls to affect after the first Skip; 0 means unlimited
+	Kind Kind   // Request kind to match; empty matches all kinds. Replace counts as KindPut.
+	Key  string // path.Match pattern for the key (for List, the prefix); empty matches all
+	Skip int    // number of matching calls to let through first
+	// Times is how many matching calls to affect, not counting the skipped ones. Zero means no limit.
+	Times int
 
-	// Err, Lost, Delay and Cut set the effect of the fault. They can be combined.
+	// The remaining fields say what happens to an affected call. Their effects can be combined.
 	Err   error         // returned without performing the operation
 	Lost  error         // returned after performing a write or delete, to simulate a lost response
 	Delay time.Duration // wait before the operation, cut short if the context is canceled

@@ -57,8 +57,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// unconditionalStore is a store that ignores write conditions. Its puts field makes Put overwrite an existing
-// object, and its replaces field makes Replace ignore the version.
+// unconditionalStore simulates a faulty store that ignores the conditions on writes. If puts is true, Put
+// overwrites an existing object. If replaces is true, Replace ignores the expected version.
 type unconditionalStore struct {
 	*store.Memory
 	puts, replaces bool

@@ -12,7 +12,8 @@ import (
 
 // barrier makes concurrent writes wait for each other after each has sent part of its body.
 type barrier struct {
-	pending  atomic.Int32 // number of racing writes that have yet to send the first part of their body
+	// pending is how many of the concurrent writes have not reached the barrier yet.
+	pending  atomic.Int32
 	released chan struct{}
 }
 
@@ -40,7 +41,9 @@ func PartSent(ctx context.Context) {
 		return
 	}
 	switch pending := m.pending.Add(-1); {
-	case pending < 0: // The racing writes have already been released, so this upload is a retry and need not pause.
+	// All the competing uploads have already paused here once. This call comes from a retry, which need not
+	// wait.
+	case pending < 0:
 		return
 	case pending == 0:
 		close(m.released)
@@ -57,14 +60,15 @@ const (
 	// barrierDelay is how long the racing writes stay paused once all have sent part of their body. It gives
 	// the server time to evaluate each write's If-Match or If-None-Match header before any write completes.
 	barrierDelay = 50 * time.Millisecond
-	// barrierTimeout limits how long PartSent waits for the other racing writes. They may never call PartSent
-	// if the server rejected them before they sent their bodies.
+	// barrierTimeout limits how long an upload in [CheckRace] pauses halfway to let the competing upload catch
+	// up. The competitor may never get that far, because the server can reject it before its body is sent.
 	barrierTimeout = time.Second
 	// races is how many times CheckRace runs its test with two concurrent writers, because a faulty server may
 	// pass once by chance.
 	races = 3
-	// raceBodySize is the size of each write in CheckRace. The writes overlap only if the server receives the
-	// first half of each body while the upload is paused. A smaller half could stay in a send buffer.
+	// raceBodySize is the size of each upload in [CheckRace]. That check makes two uploads overlap by pausing
+	// both halfway. The body must be large enough for its first half to reach the server instead of waiting in
+	// a send buffer.
 	raceBodySize = 64 << 10
 )
 

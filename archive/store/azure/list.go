@@ -72,8 +72,8 @@ type listing struct {
 	limit     int32  // maximum objects per page; 0 uses the service's default
 }
 
-// form returns the index into [Store.startFromWorks] for this kind of listing: 1 if it is delimited, and 0
-// otherwise.
+// form returns 0 for a flat listing and 1 for a delimited one. The Store tracks server support for the
+// startFrom query parameter separately for the two kinds, in an array with this index.
 func (l listing) form() int {
 	if l.delimited {
 		return 1
@@ -81,9 +81,9 @@ func (l listing) form() int {
 	return 0
 }
 
-// startKey returns where a listing can start without missing any key greater than the given key. It returns ""
-// to start at the beginning. For a delimited listing, the result is cut at the first "/" that follows the
-// prefix.
+// startKey returns the name at which to start a listing that needs only the keys greater than the given key.
+// The result "" means the beginning. A delimited listing has one entry per subdirectory, so for a key inside a
+// subdirectory it starts at that subdirectory's name.
 func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
@@ -102,9 +102,8 @@ func (l listing) startKey(after string) string {
 // starts at key. The key must exist and must not be the first under the prefix. If the response starts with
 // key, later listings use the parameter.
 //
-// A service might treat startFrom as relative to the prefix, and so start at the wrong name. If that wrong name
-// sorts at or before key, the response could still start with key. probeStartFrom skips the test for such a
-// key, because the result would prove nothing.
+// A service might instead read startFrom as relative to the prefix. For some keys, both readings can give the
+// same response, so probeStartFrom skips the test for those keys.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

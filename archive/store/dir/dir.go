@@ -38,9 +38,9 @@ func New(path string, observer store.Observer) (*Store, error) {
 	return &Store{path: abs, observer: observer}, nil
 }
 
-// Anchored returns a store for the same directory that detects an unmounted disk. While no object exists
-// under the given key, operations on any other key fail with [store.ErrNotMounted]. An empty key disables
-// the check.
+// Anchored returns a store for the same directory that detects an unmounted disk. The key names an object that
+// always exists on the disk. If that object is missing, the disk is assumed to be unmounted, and operations on
+// other keys fail with [store.ErrNotMounted]. An empty key disables the check.
 func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }

@@ -8,8 +8,9 @@
 //   - An object is created by link(2) of a synced file, after its metadata is durable. It is therefore either
 //     complete, with its metadata, or absent.
 //   - A link never overwrites, so exactly one of several creators wins, even if locks do not work across hosts.
-//   - The caller can name an object that must always exist; see [Store.Anchored]. If that object is absent, the
-//     disk is assumed to be unmounted, and no other object is written or reported as missing.
+//   - An unmounted disk can be told from an empty store, if the caller names an object that must always exist;
+//     see [Store.Anchored]. While that object is absent, operations on other keys fail with
+//     [store.ErrNotMounted].
 //   - No path escapes the directory, even through symbolic links.
 //
 // Reads never write, so they work on read-only media.

@@ -21,12 +21,12 @@ const (
 	maxTailNames = 4096 // maximum number of names cached per directory
 )
 
-// tails caches the last names of large directories, so that polling for new objects need not read the whole
-// directory. The zero value is ready to use, and it is safe for concurrent use.
+// tails speeds up polling for new files in large directories. New files sort last, so it caches the end of each
+// directory's sorted listing. The zero value is ready to use, and it is safe for concurrent use.
 //
 // An inotify watch on each cached directory keeps the cache current. The kernel queues an event before the
-// change's system call returns, and every lookup first applies the queued events. If inotify is unavailable
-// or may have missed a change, the directory is read instead.
+// change's system call returns, and every lookup first applies the queued events. If inotify is unavailable or
+// may have missed a change, the directory is read instead.
 type tails struct {
 	mu      sync.Mutex
 	large   map[string]bool // paths of the directories that were found to be large
@@ -34,15 +34,16 @@ type tails struct {
 	byWatch map[int]*tail   // the cached names of each directory, by its inotify watch descriptor
 }
 
-// tail caches the names at the end of one directory, in sort order. The from field is the name at which the
-// cached range starts.
+// tail caches the last part of one directory's sorted listing: the file names from a given starting name
+// onward.
 type tail struct {
 	from  string
 	names map[string]bool
 }
 
-// names lists the open directory f, using the cache if possible. It omits metadata files and names that sort
-// before the from argument. The dir argument is the directory's path in the store.
+// names returns the entry names that a listing of the open directory f needs, using the cache if possible. The
+// listing starts at the name given in "from"; [files.Wanted] defines which entries it needs. The dir argument
+// is the directory's path in the store.
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -66,9 +67,10 @@ func (t *tails) markLarge(dir string) {
 	t.large[dir] = true
 }
 
-// watched lists the open directory f from the cache, starting at the from argument. It reads f to fill the
-// cache if necessary. Only directories that an earlier listing found to be large, and that inotify can watch,
-// are cached. For any other directory, watched returns ok == false without reading f.
+// watched is the cached path of [tails.names]. It returns the entry names of the open directory f from the
+// cache, and reads the directory only if the cache does not cover the request. A directory can be cached if an
+// earlier listing found it to be large and inotify can watch it. For any other directory, ok is false and
+// nothing is read.
 func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -97,8 +99,8 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 		}
 		return slices.DeleteFunc(slices.Collect(maps.Keys(c.names)), unwanted), true, nil
 	}
-	// Fill the cache by reading the directory. The watch is already active, so a change that this read misses
-	// is queued as an event for the next lookup.
+	// Fill the cache by reading the directory. inotify is already watching it, so a change that this read
+	// misses is queued as an event. The next call applies that event to the cache.
 	if names, _, err = scan(f, from); err == nil && len(names) < maxTailNames {
 		c := &tail{from: from, names: map[string]bool{}}
 		for _, name := range names {

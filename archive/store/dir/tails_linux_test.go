@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// Once a large directory is cached, polling its last names sees every change without reading the directory
-// again.
+// Once a large directory is cached, a poll for new files sees files being added, removed and renamed without
+// reading the directory again.
 func TestTails(t *testing.T) {
 	dir, empty := filepath.Join(t.TempDir(), "d"), filepath.Join(t.TempDir(), "empty")
 	must := func(err error) {
@@ -56,7 +56,8 @@ func TestTails(t *testing.T) {
 	poll("c", false)
 	poll("a0999", true, "a0999", "b3")
 
-	// Overflow the kernel's event queue, which holds 16,384 events by default.
+	// Overflow the kernel's inotify queue, which holds 16,384 events by default. Each iteration causes two
+	// events.
 	for range 8200 {
 		add("a")
 		must(os.Remove(filepath.Join(dir, "a")))

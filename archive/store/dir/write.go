@@ -165,11 +165,12 @@ type writeOp struct {
 	temps []string // temporary files that close removes
 }
 
-// beginWrite opens the store for a modification of key, and creates the subdirectories for temporary files and
-// locks. It also creates the store's own directory if that is missing.
+// beginWrite opens the store for a modification of key. It creates the store's directory and the subdirectories
+// for temporary files and locks, if they are missing.
 //
-// If s.anchor is set, however, a missing directory means that the disk is not mounted. Only a write to the key
-// s.anchor then creates the directory; other writes fail with [store.ErrNotMounted].
+// A store from [Store.Anchored] has a marker object whose absence means that the disk is not mounted. While the
+// marker is missing, only the marker itself can be written. Other writes create nothing and fail with
+// [store.ErrNotMounted].
 func (s *Store) beginWrite(ctx context.Context, key string) (_ *writeOp, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err

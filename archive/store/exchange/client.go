@@ -154,8 +154,8 @@ func (e *exchange) finish(err error) {
 	})
 }
 
-// statusError returns the error to report to the observer for an HTTP status. It returns nil for a status
-// below 300 and for the expected outcomes 404, 409, 412 and 416.
+// statusError decides whether an HTTP status counts as a failed request in the report to the [store.Observer].
+// It returns nil for a status below 300 and for the expected outcomes 404, 409, 412 and 416.
 func statusError(status int) error {
 	switch status {
 	case http.StatusNotFound, http.StatusConflict, http.StatusPreconditionFailed, http.StatusRequestedRangeNotSatisfiable:
@@ -184,8 +184,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 type splitBody struct {
 	io.ReadCloser
 	ctx context.Context
-	// first is the number of bytes left to send before the pause in the middle of the request body. It is
-	// negative after the pause.
+	// first is how many bytes remain in the first half of the request body. When it reaches zero, the upload
+	// pauses once, and first becomes negative.
 	first int64
 }
 

@@ -21,9 +21,9 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted reports whether a listing may need the directory entry with the given name. The from argument is the
-// name in that directory at which the listing starts. Wanted returns false for metadata files and for entries
-// that sort before that start. The entry may be a subdirectory, so its name is compared with a "/" appended.
+// Wanted reports whether a directory entry may be needed by a listing that starts partway through the
+// directory, at the name given in "from". Metadata files and entries that sort before that start are not
+// needed. The entry may be a subdirectory, so its name is compared with a "/" appended.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -31,9 +31,9 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but its read callback takes a second argument: the name in the directory at which
-// the listing starts. That argument is "" if the listing needs all entries. The callback may omit the entries
-// that [Wanted] rejects, which makes polling the end of a large directory cheap.
+// ListFrom is like [List], but makes it cheap to poll a large directory for new files. It tells the read
+// callback at which name in each directory the listing starts, or passes "" for the whole directory. The
+// callback may use [Wanted] to leave out the entries that the listing does not need.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}
@@ -85,9 +85,9 @@ type entry struct {
 // readWithoutGaps lists a directory in which files may be created concurrently. A single read can miss a new
 // file and yet include a later one, which would look like a gap in the archive.
 //
-// readWithoutGaps therefore reads twice. It returns the entries of the second read, up to the greatest name
-// that the first read saw. Archive objects are created in name order, so every object with a smaller name is
-// older than that one. All these objects existed before the second read began, and that read cannot miss them.
+// readWithoutGaps therefore reads twice. Suppose that the greatest name in the first read is N. Archive files
+// are created in name order, so all files up to N exist before the second read starts. The second read cannot
+// miss any of them, and readWithoutGaps returns its entries up to N.
 func (l *lister) readWithoutGaps(dir string) ([]fs.DirEntry, error) {
 	from := l.start(dir)
 	first, err := l.readDir(dir, from)

@@ -33,7 +33,8 @@ func TestListWhileObjectsCome(t *testing.T) {
 	}
 }
 
-// A listing is the same whether or not the read function omits the entries that Wanted rejects.
+// ListFrom lets its directory-reading callback filter the entries with files.Wanted. This optimization must not
+// drop any key from the listing, wherever the listing starts.
 func TestListFromOmitsOnlyUnneededEntries(t *testing.T) {
 	keys := []string{"a-b", "a.b/c", "a/a-b", "a/a/b", "a/a0", "a/b", "a0", "ab/c"}
 	tree := fstest.MapFS{}

@@ -17,7 +17,7 @@ func TestListAfterFolder(t *testing.T) {
 <CommonPrefixes><Prefix>PREFIX/a/</Prefix></CommonPrefixes><CommonPrefixes><Prefix>PREFIX/b/</Prefix></CommonPrefixes></ListBucketResult>`
 	prefix := ""
 	fake := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		// A write error needs no check here, because it would make List fail and the test report that.
+		// Ignore a write error. The client's List call would fail, which fails the test.
 		_, _ = io.WriteString(w, strings.ReplaceAll(response, "PREFIX", prefix))
 	}))
 	defer fake.Close()

@@ -38,10 +38,9 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between switches to new credentials. A rejected request is retried
-// whenever reloading yields different credentials. With an IAM role, every reload can yield different
-// credentials that have the same permissions. Without this limit, a forbidden request would therefore use up
-// all its attempts.
+// renewEvery is the minimum interval between switches to new credentials. A rejected request is retried if new
+// credentials are available. An IAM role can issue new credentials on every reload, so without this limit a
+// request that is simply forbidden would be retried in vain.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
@@ -50,12 +49,12 @@ func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
 	return k.source, k.renewal
 }
 
-// renew reports whether a rejected request should be retried with new credentials. The renewal argument is the
-// number of credential changes that had occurred when the request was sent.
+// renew tries to get new credentials after the server has rejected a request, and reports whether the request
+// should be retried. The renewal argument identifies the credentials that the request used.
 //
-// If the credentials have changed since then, renew returns true. If the last change was less than renewEvery
-// ago, it returns false. Otherwise it reloads the credentials, and switches to them and returns true if they
-// differ.
+// If another request has already replaced those credentials, renew returns true immediately. Otherwise it
+// reloads the credentials and reports whether they changed. It switches credentials at most once per
+// renewEvery.
 func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -69,7 +68,9 @@ func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	if err != nil {
 		return false
 	}
-	old, _ := k.source.Retrieve(ctx) // On error, old is empty, so any credentials that load count as new.
+	// If the current credentials cannot be retrieved, old stays empty. The reloaded credentials then differ
+	// from it and are used.
+	old, _ := k.source.Retrieve(ctx)
 	now, err := cfg.Credentials.Retrieve(ctx)
 	if err != nil || now.AccessKeyID == old.AccessKeyID && now.SecretAccessKey == old.SecretAccessKey &&
 		now.SessionToken == old.SessionToken {

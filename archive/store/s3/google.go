@@ -31,9 +31,9 @@ type google struct {
 	detected atomic.Bool // set once the server is identified as Google's
 }
 
-// detectEndpoint marks the server as Google Cloud Storage if the endpoint's host is in googleapis.com. Under
-// any other host name, translateResponse recognizes Google by its response headers. With such a name, a caller
-// must read from the store before its first conditional write.
+// detectEndpoint recognizes Google Cloud Storage by a host name in googleapis.com. Google needs its own headers
+// for conditional writes. Behind any other host name, it is recognized only once it has sent a response. A
+// caller that uses such a name must therefore read from the store before its first conditional write.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {

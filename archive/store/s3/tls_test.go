@@ -72,7 +72,8 @@ func TestCertificateAuthority(t *testing.T) {
 		if err := store.Check(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
-		// Test a multipart upload. Over HTTPS, the AWS SDK leaves the payload unsigned.
+		// Test a multipart upload over HTTPS. Its requests differ from those over plain HTTP, because the AWS
+		// SDK signs the payload only without TLS.
 		if err := s.Put(t.Context(), "large", store.Bytes(body(11<<20)), nil); err != nil {
 			t.Fatal(err)
 		}

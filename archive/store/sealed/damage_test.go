@@ -65,7 +65,8 @@ func TestDamage(t *testing.T) {
 		}
 		b[at] ^= 1 << rng.IntN(8)
 		if at == 0 {
-			// With a damaged first byte the object looks unencrypted, which the "not encrypted" case below covers.
+			// Skip the first byte. Damage there makes the object look unencrypted, and unencrypted objects are
+			// tested separately below.
 			continue
 		}
 		check("flipped a bit", b)
@@ -116,7 +117,8 @@ func TestMeta(t *testing.T) {
 	}
 }
 
-// An encrypted body yields the same bytes for any read size, because a retry may send it again.
+// An upload may be retried, and the retry may read the encrypted body in pieces of a different size. Every
+// reading must yield the same bytes.
 func TestSameBytesAgain(t *testing.T) {
 	rng := seeded(t)
 	content := random(rng, 300_000)

@@ -71,8 +71,9 @@ func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
-		// The manifest had an age header when it was cached and has none now, so it must have been truncated or
-		// overwritten. The directory's other objects are still encrypted, so keep the cached header.
+		// This directory's manifest was encrypted when it was cached, but now has no encryption header. It must
+		// have been truncated or overwritten. The segments in the directory are still encrypted, so keep the
+		// cache entry.
 		return cached
 	}
 	f := &folder{manifest: h}

@@ -11,12 +11,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// An object's metadata is encrypted and stored as a single entry with one of these names. The value is a nonce
-// followed by the encrypted JSON, in Base64. The name indicates which age header holds the secret that decrypts
-// the value:
-//   - metaByFolder: the header of the manifest (epoch.json) in the object's epoch directory. That header is
-//     cached, so Stat need not fetch the object's own header.
-//   - metaByOwn: the object's own header. This applies to manifests, to objects that have no manifest, and to
+// An object's metadata is encrypted as a whole and stored as a single metadata entry. The entry's value is a
+// nonce followed by the encrypted JSON, in Base64. Its name is one of these constants, and says which key
+// decrypts it:
+//   - metaByFolder: the key of the manifest (epoch.json) in the object's directory. That key is cached, so Stat
+//     need not read the object itself.
+//   - metaByOwn: the object's own key. This applies to manifests, to objects that have no manifest, and to
 //     objects written by Replace.
 //
 // The timestamp in the metadata is also stored in plaintext, because file system stores use it as the file's
@@ -41,8 +41,9 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return encryptMeta(meta, name, fileKey, folder)
 }
 
-// encryptMeta encrypts the metadata of the named object into a single entry, even if meta is empty. If meta has
-// a timestamp, the result also includes it in plaintext.
+// encryptMeta encrypts an object's metadata map, even an empty one. The returned map holds the ciphertext under
+// a single name, plus the timestamp in plaintext if there is one. The folder argument is true if fileKey
+// belongs to the manifest of the object's directory rather than to the object itself.
 func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {
@@ -61,8 +62,9 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts an object's metadata. If meta lacks the expected encrypted entry, it is returned unchanged.
-// If the entry exists but fileKey is nil, the result is nil.
+// openMeta decrypts an object's metadata, reversing [encryptMeta]. If the map has no ciphertext under the name
+// that the folder argument selects, it is returned unchanged. If there is ciphertext but fileKey is nil, the
+// result is nil.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

@@ -76,9 +76,9 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// A nil reader means that the range needs another request. If attrs is empty, getUncached has fetched
-		// just the age header, and the next iteration uses it. Otherwise getCached found that the object was
-		// replaced, so discard the outdated header.
+		// There is no reader yet, so try again. Empty attributes mean that this attempt fetched only the
+		// object's encryption header, which the next attempt uses. Attributes that are set mean that the object
+		// was replaced, so its cached header must be dropped.
 		if attrs.Key != "" {
 			o = nil
 		}
@@ -139,15 +139,17 @@ func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 		return nil, plain, nil, err
 	}
 	body := newReader(ctx, buffered, r, o.payload, plain.Size, want)
-	// Skip to the first chunk of the range, which is near the start of the object.
+	// The download began at the start of the object, so skip the encrypted chunks that precede the requested
+	// range.
 	if _, err := buffered.Discard(int(body.i * sealedChunk)); err != nil {
 		return nil, plain, nil, err
 	}
 	return body, plain, o, nil
 }
 
-// open decrypts the age header in o and prepares to decrypt the content. If f is not nil, the header must have
-// the same length as the header of the directory's manifest (epoch.json).
+// open decrypts an object's encryption header and prepares to decrypt its content. f describes the object's
+// epoch directory and may be nil. All objects in such a directory are encrypted for the same public keys, so
+// their headers have the same length. open reports a header of another length as damage.
 func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err

@@ -32,8 +32,9 @@ func (c hookedStore) List(ctx context.Context, prefix, after string, delimited b
 	}
 }
 
-// Stat and List describe the new version of an object that is replaced during the call. The test replaces the
-// object after they fetch its attributes and before they fetch its age header.
+// If an object is replaced during a Stat or List call, the call must return the attributes of the new object.
+// These calls need two requests: one for the stored attributes and one for the encryption header. The test
+// replaces the object between the two.
 func TestReplacedWhileDescribed(t *testing.T) {
 	inner, keys := store.NewMemory(nil), newKeys(t)
 	writer := sealed.New(inner, keys)

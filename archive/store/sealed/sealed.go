@@ -15,8 +15,9 @@ import (
 
 var _ store.Store = (*Store)(nil)
 
-// Store wraps another store and encrypts new objects. It can also read unencrypted objects, unless they are in
-// an epoch's directory that is encrypted.
+// Store wraps another store and encrypts new objects. It can also read unencrypted objects. However, each
+// epoch's directory is encrypted as a whole or not at all, so an unencrypted object in an encrypted directory
+// counts as damaged.
 type Store struct {
 	store.Store
 	keys *Keys
@@ -83,8 +84,10 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 }
 
 // Replace implements [store.Store]. Encryption enlarges the content, so Replace accepts less than
-// [store.MaxReplace] bytes. An epoch's manifest keeps its existing age header, or stays unencrypted, to
-// match the other objects in its directory.
+// [store.MaxReplace] bytes.
+//
+// Readers learn from an epoch's manifest how the other objects in its directory are encrypted. Replacing a
+// manifest therefore keeps its encryption header, and an unencrypted manifest stays unencrypted.
 func (s *Store) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
@@ -118,13 +121,13 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Send encrypted metadata even if meta is empty, because some object stores keep the old metadata if a
-	// replacement has none. The old metadata may be encrypted with a different key, so reads of the object
-	// would fail.
+	// Some object stores keep the old metadata if a replacement has none. That metadata may be encrypted with
+	// the old content's key, which would make the object unreadable. So always send encrypted metadata, even if
+	// meta is empty.
 	//
-	// For a file system store, send nothing if meta is empty. Such a store removes the old metadata itself. It
-	// also writes metadata and content in two steps, so a reader could find new metadata that the old content's
-	// key cannot decrypt.
+	// File system stores are the exception: they remove the old metadata themselves, so empty metadata is not
+	// sent. Sending it would add a race, because these stores write metadata and content in separate steps. A
+	// reader between the steps would get the new metadata with the old content's key.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta
@@ -165,9 +168,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe converts the size and metadata of o to their plaintext values, which requires an age header. If f is
-// not nil, describe uses the header that f holds for the object's directory. Otherwise it uses the own
-// argument, the object's header. A nil header means no encryption, and o is returned unchanged.
+// describe converts an object's stored size and metadata to their plaintext values. This requires an encryption
+// header. describe takes it from the object's directory f, or uses the object's own header if f is nil. If the
+// chosen header is nil, the object is not encrypted and is returned unchanged.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -182,9 +185,9 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	return o, err
 }
 
-// List implements [store.Store]. It reports plaintext sizes, which depend on the length of each object's age
-// header. For an epoch's directory, List reads and caches just the header of the manifest (epoch.json). For an
-// object that has no such manifest, it reads the object's own header.
+// List implements [store.Store]. It reports plaintext sizes, so it must know the length of each object's
+// encryption header. That length is the same throughout an epoch's directory, so List reads and caches only the
+// header of the directory's manifest. For an object without a manifest, it reads the object's own header.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {

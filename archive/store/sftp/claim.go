@@ -17,9 +17,9 @@ const (
 	private  = files.Private + "/sftp"
 	newDir   = private + "/new"   // Staging directories of writes in progress.
 	claimDir = private + "/claim" // Lock directories of the objects being changed.
-	// maxRejections limits the consecutive failed attempts to lock an object that no other writer has locked.
-	// maxBreaks limits the attempts to remove one stale lock. At either limit, the write fails, because the
-	// server evidently does not support the operation.
+	// These limits make a write fail instead of looping forever on a server that does not support the locking
+	// protocol. maxRejections is how many times in a row taking a free lock may fail. maxBreaks is how many
+	// times to try removing one stale lock.
 	maxRejections = 20
 	maxBreaks     = 3
 )
@@ -147,8 +147,8 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	// Remove the parent too. If another writer has locked the object meanwhile, the parent contains that
-	// writer's staging directory, and the removal fails harmlessly.
+	// Remove the enclosing directory, which served as the object's lock. If another writer has taken the lock
+	// meanwhile, the directory is not empty, and the removal fails harmlessly.
 	_ = k.session.RemoveDirectory(k.outer)
 }
 
@@ -173,8 +173,8 @@ func (c *session) discard(dir string) {
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// If another writer has locked the object, its staging directory is inside this one, and the removal
-		// fails harmlessly.
+		// If another writer holds the object's lock, the lock directory is not empty, and this removal fails
+		// harmlessly.
 		_ = c.RemoveDirectory(outer)
 	}
 }

@@ -31,9 +31,9 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of dir, omitting metadata files and names that sort before the from argument; see
-// [files.Wanted]. A missing directory is treated as empty. However, if the object named by Options.Anchor is
-// missing too, the disk is not mounted, and readDir returns an error.
+// readDir returns the entries of dir that a listing needs; see [files.Wanted]. A missing directory is treated
+// as empty, unless the server's disk turns out to be unmounted, which is an error. [Options.Anchor] explains
+// how that is detected.
 func (s *Store) readDir(ctx context.Context, dir, from string) ([]fs.DirEntry, error) {
 	return withRetry(ctx, s, func(c *session) ([]fs.DirEntry, error) {
 		infos, err := s.tails.read(c, s.path(dir), from)

@@ -15,9 +15,9 @@ import (
 // maxConcurrentProbes limits the concurrent requests that check whether guessed file names exist.
 const maxConcurrentProbes = 256
 
-// probeTail finds the newest objects of a large directory by guessing their names instead of reading the
-// directory. The caller of List must allow this through ctx; see package probe. If ok is false, List must read
-// the directory.
+// probeTail finds new segments in a large directory without reading the directory, which is slow over SFTP.
+// Segment names are predictable, so it tests whether likely names exist. This can miss a segment, so callers of
+// List must opt in with a context from [probe.Tail.Allow]. If ok is false, List must read the directory.
 func (s *Store) probeTail(ctx context.Context, prefix string) (found []store.Object, ok bool, err error) {
 	tail := probe.From(ctx, prefix)
 	if tail == nil {
@@ -30,7 +30,8 @@ func (s *Store) probeTail(ctx context.Context, prefix string) (found []store.Obj
 	return found, ok, err
 }
 
-// probedDir implements [probe.Dir] for one listing.
+// probedDir implements [probe.Dir] for a directory on the SFTP server. It lives for a single List call and
+// holds that call's context.
 type probedDir struct {
 	ctx    context.Context
 	store  *Store

@@ -131,9 +131,9 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta reports whether the object exists and has no metadata file. It guards against a race in opening
-// an object. The caller looks for the metadata file before and after opening. Both lookups miss the file if
-// other writers create and delete the object between them.
+// confirmNoMeta reports whether the object exists and has no metadata file. A reader calls it after finding no
+// metadata file both before and after opening the object. That alone proves nothing: another writer may have
+// created the object and its metadata just before the open, and deleted both just after it.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err

@@ -31,7 +31,8 @@ type Options struct {
 	KnownHosts string
 
 	// Attempts is the maximum number of attempts per operation. An operation is retried if the connection
-	// fails or another writer removes its lock. The default is 6.
+	// fails. A write locks its object, and is also retried if another writer breaks that lock as stale. The
+	// default is 6.
 	Attempts int
 	// MaxBackoff is the maximum delay before a retry. The default is 5 s.
 	MaxBackoff time.Duration
@@ -86,8 +87,10 @@ type Store struct {
 
 	// Semaphore that guards the session field. It is a channel so that waiting for it can be canceled.
 	connecting chan struct{}
-	session    *session  // most recent session; guarded by connecting
-	sweep      sync.Once // Ensures that only the first write removes the leftovers of crashed writers.
+	// session is the most recent SFTP session. Access it only while holding the semaphore in the "connecting"
+	// field.
+	session *session
+	sweep   sync.Once // Ensures that only the first write removes the leftovers of crashed writers.
 
 	tails tails
 }

@@ -37,18 +37,17 @@ type tails struct {
 	byDir map[string]tail
 }
 
-// tail is the cached result of reading a large directory.
+// tail caches the last part of a large directory's sorted listing, where new files appear.
 type tail struct {
 	modified time.Time // the directory's modification time; zero if unknown
-	// seen is the local time at which the client first saw this modification time on the directory.
+	// seen is when the client first noticed the directory's latest modification time, by the client's clock.
 	seen time.Time
 	// read is the local time at which the directory listing started. It is zero if the listing must not be
 	// reused.
 	read time.Time
 	size int // number of entries in the directory
 	from string
-	// entries holds the cached directory entries. It omits metadata files and names that sort before the from
-	// field; see files.Wanted.
+	// entries holds the cached part of the directory listing, as filtered by [files.Wanted].
 	entries []fs.FileInfo
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// now tests store.Now, which reads the server's clock by writing a probe object. The times must be plausible
-// and must not decrease, and at most one probe object may remain. A store that is a file system directory must
-// return the zero time.
+// now tests store.Now, which reads the server's clock from the modification time of an object that it writes.
+// The times must be plausible and must not decrease, and repeated calls must leave at most one object behind. A
+// file system store must return the zero time, because its file times come from the writer's clock.
 func (s suite) now(t *testing.T) {
 	first, second := s.open(t)
 	var last time.Time
