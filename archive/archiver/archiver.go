@@ -34,46 +34,55 @@ type Archiver struct {
 	// archiver. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
-	pauses  int        // number of Reset calls that keep jobs from starting; guarded by mu
+	// pauses counts the calls to Reset that are currently pausing the archiver. No job starts while it is above
+	// zero. Guarded by mu.
+	pauses int
 }
 
 // Database holds the archiver's state for one database.
 type Database struct {
-	a         *Archiver
-	name      string
-	touched   atomic.Bool   // The log may have grown since the last upload began.
-	logged    atomic.Int64  // total size in bytes of the transactions reported to Touch
+	a    *Archiver
+	name string
+	// touched is true if transactions may have been committed since the last upload began.
+	touched atomic.Bool
+	// logged is a running total, in bytes, of the new transactions that the archiver has been notified of.
+	logged    atomic.Int64
 	reporting chan struct{} // A semaphore that is held while archive progress is being reported to the cluster.
 	tasks     [lanes]*task
 
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget
-	// seen is when the first commit since the start of the last upload was noticed; zero if there was none.
+	// seen is when the archiver first noticed a new commit. It is reset to zero whenever an upload starts.
 	seen time.Time
-	// written is the total size in bytes of the transactions reported to Touch before the last successful
-	// upload started.
+	// written counts the bytes of new transactions that have been archived. It is approximate: commits that
+	// arrive during an upload are counted only after the next upload.
 	written         int64
 	errs            [lanes]error
-	snapshotWaiters waiters          // callers waiting for a snapshot
-	flushWaiters    waiters          // callers waiting for an upload to finish
-	testWaiters     waiters          // callers waiting for a test restore to finish
-	uploadedSizes   map[string]int64 // Sizes, by key, of the objects that were uploaded since the last restorability check.
+	snapshotWaiters waiters // callers waiting for a snapshot
+	flushWaiters    waiters // callers waiting for an upload to finish
+	testWaiters     waiters // callers waiting for a test restore to finish
+	// uploadedSizes holds the sizes of recently uploaded objects, by key. The periodic check of the archive
+	// uses it to avoid opening those objects, and then clears it.
+	uploadedSizes map[string]int64
 	// The result of the last successful restorability check. [Archiver.FlushVerified] builds on it instead of
 	// checking the whole archive again.
 	checked checked
 
 	// Only this database's running upload job uses the next field, so it needs no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
-	// Only this database's running maintenance job uses the following fields, so they need no lock.
-	// heal means that the archive is damaged. The next snapshot must then be read from the live database, not
-	// merged from archived objects.
+	// heal is true if the archive is damaged, so the next snapshot must be read from the live database instead
+	// of being built from archived objects.
+	//
+	// Only one maintenance job runs at a time for a database. It has exclusive use of this field and the four
+	// below, so they need no lock.
 	heal bool
 	// Sizes, by key, of the objects that passed the last periodic restorability check. It is cleared if such a
 	// check or a test restore finds damage.
 	proven map[string]int64
-	// outline records which objects a restore needed when the archive was last checked. It lets the next check
-	// list fewer objects. If it is nil, the next check lists all objects.
+	// outline remembers which objects were needed for a restore when the archive was last checked. The next
+	// check can then skip older objects when it lists the store. If outline is nil, the next check lists
+	// everything.
 	outline    *restore.Outline
 	fullListAt time.Time // when a periodic check last started to list all objects
 	// The encryption keys have changed, and a snapshot with the new keys has already been requested.
@@ -107,8 +116,8 @@ func New(cfg Config) *Archiver {
 	return &Archiver{cfg: cfg, wake: make(chan struct{}, 1), databases: map[string]*Database{}}
 }
 
-// Database returns the named database, and registers it on the first call. Registering schedules an upload if
-// the log does not end at the position that was last reported as archived.
+// Database returns the archiver's state for the named database. The first call registers the database, and
+// schedules an upload unless the archive is recorded as up to date.
 func (a *Archiver) Database(name string) *Database {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -125,9 +134,9 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		// The database was archived in an earlier term. If it stays idle, nothing is uploaded, so a loss of its
-		// archive could go unnoticed for a long time. Schedule an early check that the archive is restorable
-		// and, if encrypted, uses the current keys.
+		// An earlier primary has archived this database. If the database stays idle, no upload would reveal
+		// that its archive has been lost or that the encryption keys have changed. Schedule a check for both
+		// problems soon.
 		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
@@ -241,8 +250,8 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	// A test restore has already recorded its own result. All that remains is to notify the callers that wait
-	// for it.
+	// The job was a test restore. Such jobs record their own success or failure, so only the waiting callers
+	// need to be notified here.
 	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
@@ -283,8 +292,9 @@ func (a *Archiver) do(ctx context.Context, d *Database, j job) error {
 	return fmt.Errorf("archive %s: unknown job %d", d.name, j)
 }
 
-// maintain runs a job that works on existing objects: compaction, a restorability check, a search for
-// expired objects, or their deletion. The last two are postponed if the clocks disagree.
+// maintain runs one maintenance job on a database's archive: compacting it, checking it, finding expired
+// objects, or deleting them. Expiry depends on the time, so the last two jobs are postponed if this host's or
+// the store's clock may be wrong.
 func (a *Archiver) maintain(ctx context.Context, d *Database, j job) error {
 	s, err := a.cfg.Node.Store(ctx)
 	if err != nil {
@@ -372,18 +382,21 @@ type Status struct {
 	Checksum     walstream.Checksum // database checksum at TXID
 	Time         time.Time          // commit time of TXID
 	Transactions uint64             // number of unarchived transactions
-	// approximate logged size of the unarchived transactions; omits those logged before this term
+	// Bytes is the approximate size of the transactions that are not archived yet. It omits those from before
+	// this node became primary.
 	Bytes int64
 	// when an upload first became necessary, normally because of a commit; zero if none is pending
 	Since time.Time
 	// Newest transaction that the last successful restorability check found restorable; 0 if none.
-	Proven   walstream.TXID
-	ProvenAt time.Time // When the last successful restorability check ran.
-	Tested   Proof     // the last successful test restore
-	// Current upload and maintenance failures, damage found by a test restore, and overdue checks; nil if none.
+	Proven walstream.TXID
+	// ProvenAt is when a check last confirmed that the archive can be restored.
+	ProvenAt time.Time
+	Tested   Proof // the last successful test restore
+	// Err joins the archive's current problems, or is nil if there are none. A problem is a failing upload or
+	// maintenance job, damage to the archive, or an overdue verification of the archive.
 	Err error
-	// Found reports whether this archiver has seen the database in the store itself, by uploading, finding or
-	// checking its objects. If false, TXID comes only from the progress recorded in the Raft state.
+	// Found is true once this archiver has confirmed, by accessing the object store, that the database is
+	// archived there. Until then, the TXID field only repeats what the Raft state records.
 	Found bool
 }
 

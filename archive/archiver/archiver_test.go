@@ -54,9 +54,9 @@ func TestArchive(t *testing.T) {
 	})
 }
 
-// TestTerms checks that the archive continues across changes of primary (terms) without a new snapshot. A
-// term without commits must write nothing, and must send no request in the minute after its first
-// restorability check.
+// TestTerms checks that the archive continues across changes of primary without a new snapshot. A new primary
+// with no commits must write nothing to the store. After it has verified the archive once, it must leave the
+// store alone for the next minute.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -67,7 +67,8 @@ func TestTerms(t *testing.T) {
 			w.commit()
 		}
 		w.newTerm(testPolicy())
-		time.Sleep(time.Minute) // wait for the term's first restorability check and its progress report
+		// Give the new primary time to verify the archive and record its progress.
+		time.Sleep(time.Minute)
 		w.wantRestored(restore.Target{}, w.pos.TXID)
 		if n := w.eventCount(KindSnapshot); n != 1 {
 			t.Errorf("%d snapshots, want the first one only", n)

@@ -20,8 +20,8 @@ const retryClocks = time.Minute
 // directory store, this host's. The error wraps [errClocks] if Config.Agree reports that a clock may be wrong.
 // The caller must then delete nothing, because a wrong clock could make the only copy of the data look expired.
 func (a *Archiver) storeTime(ctx context.Context, s store.Store) (time.Time, error) {
-	// Read the local clock first, because Config.Agree validates the clocks below. In the opposite order, the
-	// clock could jump after the validation, and the wrong time would be used unnoticed.
+	// Read this host's time before checking that its clock can be trusted. If the check came first, the clock
+	// could jump in between, and a wrong time would be used unnoticed.
 	here := time.Now()
 	now, err := store.Now(ctx, s)
 	if err != nil {

@@ -93,9 +93,9 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead checks that the archiver's job planner does not trust future timestamps in the saved
-// archive progress. Snapshots, restorability checks and test restores must not be postponed until that future
-// time. A pending deletion with a future timestamp must be discarded instead of executed.
+// TestToldByAClockAhead checks that the archiver distrusts timestamps that were saved while a clock was running
+// ahead. It must not postpone snapshots or other periodic jobs until that future time. If a planned deletion of
+// old objects is dated in the future, the archiver must cancel it.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)

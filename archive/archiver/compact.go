@@ -13,10 +13,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// compact merges the pending segments of one level into a segment of the next level.
+// compact merges several small archived segments into one larger segment.
 //
-// If an input is lost and cannot be rebuilt from the log, compact merges the remaining segments and returns
-// an error. It also requests a snapshot of the live database, so that later commits can be restored.
+// One of the small segments may be lost and impossible to rebuild from the transaction log. compact then merges
+// the others and returns an error. A restore cannot get past the gap, so compact also requests a snapshot of
+// the live database as a new starting point.
 func (a *Archiver) compact(ctx context.Context, s store.Store, d *Database) error {
 	var lost error
 	for {

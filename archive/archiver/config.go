@@ -85,8 +85,7 @@ type Config struct {
 	Name    string                 // display name of this node; not recorded if empty
 	File    func(db string) string // returns a database's file name; by default none is recorded
 	Epoch   walstream.Epoch
-	// Encrypted means that the store encrypts objects. The archiver does not read this field: it asks the store
-	// itself whether existing folders are encrypted with the current keys.
+	// Encrypted has no effect. To learn about encryption, the archiver queries the store instead.
 	Encrypted bool
 	// Start returns the position that a database had when this node became primary. It is recorded in the
 	// epoch's manifest.

@@ -45,10 +45,9 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// The copied segments have no metadata, so the new primary trusts the archive only up to the
-				// last progress report. It uploads the later transactions again, split into different segments.
-				// A restore can stop only at the end of a segment, so expect a transaction near the old
-				// primary's last one.
+				// Restore to the old primary's last transaction, and accept a slightly earlier one. The archive
+				// was copied without its metadata, so the new primary may have uploaded the last few
+				// transactions again in different batches. A restore can stop only at the end of a batch.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

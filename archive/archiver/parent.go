@@ -14,10 +14,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// findEnd finds and records the position from which to continue archiving database d. It searches the epochs'
-// folders, newest first, for an object whose database checksum matches this node's log. The archive may extend
-// beyond that object, with commits that a recovery from quorum loss discarded. If nothing matches, findEnd
-// records nothing, and archiving starts with a snapshot.
+// findEnd determines the position from which to continue archiving d, and records it. It searches the archive,
+// newest epoch first, for the last object whose database checksum matches this node's transaction log. If none
+// matches, it records nothing, and archiving starts with a snapshot.
+//
+// The position is not always the end of the archive. Later objects may hold commits that the cluster discarded
+// when it recovered from quorum loss.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -31,8 +33,8 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 		if epoch == a.cfg.Epoch {
 			if err := a.resume(ctx, s, d); damaged(err) {
-				// This epoch's manifest is missing or damaged, so ignore its folder and search the older ones. A later
-				// upload writes the manifest again.
+				// This epoch's manifest is missing or damaged, so look for the last archived position in older
+				// epochs instead. A later upload writes the manifest again.
 				continue
 			} else if err != nil {
 				return fmt.Errorf("find the last archived position of %s: %w", d.name, err)
@@ -113,11 +115,11 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// findEndInFolder searches one epoch's archive folder for the last position that matches this node's log. The
-// result has a zero position if there is none.
+// findEndInFolder returns the last position that is both archived in the given epoch's folder and present in
+// this node's transaction log. The returned position is zero if there is none.
 //
-// The lastReport argument is the archive progress recorded in the Raft state. If its position is in this folder
-// and matches the log, the search starts there, which saves requests.
+// lastReport is a hint from the Raft state about how far archiving got. If the hint applies to this folder and
+// agrees with the log, only later segments are listed.
 func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
@@ -148,9 +150,9 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// No segment in this folder matches this node's log, so assume that they hold a different history. That is
-	// an error if the folder belongs to the current epoch and reaches at least as far as the log. A restore
-	// would then choose those segments over this node's commits.
+	// None of the archived segments matches this node's transaction log, so they presumably come from another
+	// timeline. Fail if they are in the current epoch and reach at least this node's last transaction: a
+	// restore would use them instead of this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("find the last archived position of %s: %w: "+
 			"%s holds another timeline up to transaction %d", d.name,

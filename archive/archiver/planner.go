@@ -56,15 +56,17 @@ type planner struct {
 	began  time.Time // when this planner was created, normally at the start of the term
 
 	// When the database was first seen to need an upload job, usually because of a commit; zero if it needs none.
-	dirty          time.Time
-	flushRequested bool // Flush or Reset was called, so the next upload does not wait for the segment interval.
+	dirty time.Time
+	// flushRequested makes the next upload start immediately, instead of waiting for more commits to
+	// accumulate.
+	flushRequested bool
 	// folder identifies, by epoch, the archive folder that holds the last archived transaction.
 	folder walstream.Epoch
 	// Position of the last archived transaction that matches this node's log; zero if not yet known.
 	archived walstream.Position
 	at       time.Time // Commit time of the last archived transaction.
-	// The last transaction for which Archiver.Keep requested an exact restore point; 0 if none. A segment must
-	// end at this transaction, because a restore can stop only at the end of a segment.
+	// restorePoint is a transaction to which a caller wants to be able to restore exactly, or 0 if there is
+	// none. A restore applies only whole archive objects, so an uploaded object must end at this transaction.
 	restorePoint walstream.TXID
 
 	// For each compaction level, the segments that are not yet merged into the next level, in TXID order.
@@ -75,26 +77,30 @@ type planner struct {
 	snapshot time.Time
 	// snapshotPos is the position of the last snapshot uploaded since this planner was created.
 	snapshotPos walstream.Position
-	changed     bool      // This planner has archived transactions that the newest snapshot lacks.
-	sweepAt     time.Time // When to next search for expired objects; zero if not scheduled.
-	proveAt     time.Time // When the next restorability check is due; zero if none is scheduled.
-	proven      Proof     // the last successful restorability check
-	tests       testState // state of test restores
+	// changed is true if transactions have been archived since the newest snapshot. Uploads by earlier
+	// primaries do not count.
+	changed bool
+	sweepAt time.Time // When to next search for expired objects; zero if not scheduled.
+	proveAt time.Time // When the next restorability check is due; zero if none is scheduled.
+	proven  Proof     // the last successful restorability check
+	tests   testState // state of test restores
 	// A test restore found damage in the archive. Snapshots are normally merged from archived objects, so the
 	// next one must be read from the live database instead.
 	distrusted bool
 	// When to upload a snapshot to repair an unrestorable archive; zero if no repair is scheduled.
 	healAt time.Time
-	// How long to wait before uploading a repair snapshot the next time that the archive turns out to be
-	// unrestorable.
+	// healWait is the delay between finding the archive damaged and uploading a snapshot to repair it. It
+	// starts at zero and grows with each repair that does not help.
 	healWait       time.Duration
 	deletes        []Range
 	removeAt       time.Time // Earliest time at which a pending deletion may run.
 	noDeletesUntil time.Time // deletions are suspended until this time
 	lastReport     Report
-	reportedAt     time.Time      // When lastReport was published; zero if it dates from before this planner was created.
-	wanted         bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
-	wantedTXID     walstream.TXID // the requested snapshot must include this transaction
+	// reportedAt is when the archive's progress was last saved in the Raft state. It is zero until this
+	// planner's first save.
+	reportedAt time.Time
+	wanted     bool           // A snapshot was requested, either by a caller or because of damage or new encryption keys.
+	wantedTXID walstream.TXID // the requested snapshot must include this transaction
 
 	failures [lanes]int
 	// lastFailed is the job that failed most recently, for each group of jobs (uploads, maintenance).
@@ -260,8 +266,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records that an upload job has succeeded. The dirty argument is when the first commit after the
-// start of that job was noticed, or zero if there was none.
+// caughtUp records that an upload has succeeded. If more commits arrived during the upload, the caller passes
+// the time at which it noticed the first of them. Otherwise it passes the zero time.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
@@ -280,9 +286,11 @@ func (s *planner) add(o object, now time.Time) {
 	}
 }
 
-// inputs returns the segments to merge next, or nil if no compaction is due. It picks the lowest level that
-// is due and takes its pending segments up to the first gap. If the level has a backlog, it takes at most
-// one compaction interval of segments.
+// inputs returns the next run of consecutive segments to merge, or nil if no merge is due. Lower compaction
+// levels go first.
+//
+// Many segments can pile up, for example during an outage. inputs then returns them in batches, so that each
+// merged segment covers the usual span of time.
 func (s *planner) inputs(now time.Time) []object {
 	for l, at := range s.due {
 		if at.IsZero() || at.After(now) {
@@ -299,9 +307,8 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that the input segments were merged into o. If the policy keeps merged segments of that
-// level for a limited time, compacted also schedules a search for expired objects. The search is due by the end
-// of that time.
+// compacted records that the input segments were merged into the larger segment o. The policy may let the now
+// redundant inputs expire early. If so, compacted schedules a search for expired objects in time to find them.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -350,8 +357,8 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		// A snapshot needs the last archived position, which is not known yet. Act as if there was a commit:
-		// that schedules an upload job, which looks up the position.
+		// The requested snapshot cannot be taken until the archiver knows where the archive ends. Schedule an
+		// upload job, which finds that out even if there is nothing to upload.
 		s.sawCommit(now)
 	}
 }
@@ -385,10 +392,9 @@ func (s *planner) report() Report {
 // reported records that the progress report r was stored in the Raft state.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// swept records the result of a search for expired objects. It adds each range of expired objects to the
-// pending deletions, unless the range is already covered or maxDeletes are pending. It also schedules another
-// search for the time at which more objects expire. If that time (the next argument) is zero, no search is
-// scheduled.
+// swept records the result of a search for expired objects. It queues the given ranges of objects for deletion,
+// skipping those that are already queued or do not fit. It schedules another search if the caller passes a
+// nonzero time at which more objects expire.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -408,11 +414,15 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable determines which pending deletions may run. The time passed in must come from the store's clock.
-// The three results are:
-//   - the deletions that may run: they are recorded in the Raft state, and their grace period has passed
-//   - the deletions that the caller must discard, because a clock that ran ahead dated them in the future
-//   - the delay until more deletions may be ready
+// removable decides which of the expired objects that are queued for deletion may be deleted now. The time
+// passed in must come from the store's clock.
+//
+// The results are:
+//   - ranges: the deletions that may run. They are recorded in the Raft state, and their grace period has
+//     passed.
+//   - void: the deletions that the caller must discard. Their timestamps are in the future, so a clock was
+//     wrong.
+//   - next: how long to wait before calling removable again.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
 	for _, r := range s.deletes {
@@ -429,8 +439,8 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// removed drops the given ranges from the pending deletions and sets the time at which the remaining ones
-// are next tried.
+// removed takes the given ranges of expired objects off the deletion queue, and sets the time at which to
+// process the queue again.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
@@ -440,9 +450,11 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// failed records that job j failed, and delays all jobs of its group (uploads or maintenance) with exponential
-// backoff. A failed maintenance job may indicate damage, so a restorability check becomes due, unless a repair
-// snapshot is already scheduled.
+// failed records that job j has failed. All jobs of its group, either uploads or maintenance, then back off
+// exponentially.
+//
+// A maintenance job may have failed because the archive is damaged. So failed also schedules a check of the
+// archive, unless a repair is already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)
@@ -452,9 +464,10 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded records that job j succeeded, and clears the retry delay of its group (uploads or maintenance). It
-// reports whether the caller should also clear the group's last error. The result is false if j is a
-// restorability check and the error came from another job, which may still be failing.
+// succeeded records that job j has succeeded, and ends the retry delay for its group of jobs, either uploads or
+// maintenance. It reports whether the caller should clear the group's last error.
+//
+// A successful check of the archive does not clear another job's error, because that job may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

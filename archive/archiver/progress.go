@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Report is the archive progress and the pending deletions of a database, as stored in the Raft state. It
-// is committed only periodically, so it is a hint for finding the newest segment and not proof of where the
-// archive ends.
+// Report is what the Raft state stores about a database's archive: how far archiving has progressed, and which
+// expired objects await deletion. It is updated only periodically, so the archive may extend further than the
+// report says.
 type Report struct {
 	// Version is the format version, set by [Report.Encode]. Older reports omit it.
 	Version  int                `json:"v,omitempty"`
@@ -22,23 +22,23 @@ type Report struct {
 	Time     time.Time          `json:"time"`     // commit time of TXID
 	// when the newest snapshot was created or, if that is unknown, when archiving resumed
 	Snapshot time.Time `json:"snapshot,omitzero"`
-	// The transaction at which Archiver.Keep requested a restore point, if it is not archived yet; otherwise 0.
-	// A segment must end exactly at this transaction.
+	// Keep is a transaction to which a caller wants to be able to restore exactly. An uploaded segment must
+	// therefore end there. Keep is 0 if there is no such request, or once the transaction is archived.
 	Keep    walstream.TXID `json:"keep,omitzero"`
 	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
 	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
 	Tested  Proof          `json:"tested,omitzero"`   // the last successful test restore
 }
 
-// Range identifies expired objects in one epoch's archive folder. It covers the objects of one level that end
-// at or before Max, or the entire folder. Ranges are comparable.
+// Range identifies a set of expired objects in one epoch's archive folder. The set is either the entire folder,
+// or the objects of one compaction level up to a given transaction. Ranges are comparable.
 type Range struct {
 	Epoch walstream.Epoch `json:"epoch"` // epoch of the archive folder that holds the objects
 	Level layout.Level    `json:"level"`
 	Max   walstream.TXID  `json:"max"`
 	At    time.Time       `json:"at"` // when the archiver decided to delete these objects
-	// Folder means that the epoch's entire folder is to be deleted, including its manifest. Level and Max are
-	// then zero.
+	// Folder is true if everything archived under the epoch is to be deleted, including its manifest. The Level
+	// and Max fields are then unused and zero.
 	Folder bool `json:"folder,omitempty"`
 }
 
@@ -47,8 +47,8 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same reports whether the newer report o is so similar to r that it need not be published. The position,
-// snapshot time and deletions must be equal. The results of checks and test restores may differ slightly; see
+// same reports whether two reports of archive progress are so alike that the newer one, o, need not be saved in
+// the Raft state. For example, verifying an unchanged archive again is not worth saving every time; see
 // [Proof.worthReporting].
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&

@@ -8,27 +8,30 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Proof is the result of a successful restorability check or test restore. The zero value means that none
-// has succeeded.
+// Proof records that the archive was found to be restorable, either by a quick check or by a full test restore.
+// The zero value means that this has not happened yet.
 type Proof struct {
 	TXID walstream.TXID `json:"txid"` // last restorable transaction
 	At   time.Time      `json:"at"`   // time of the check
 }
 
 const (
-	// proofGrace is how long the quick, periodic check of an archive may be overdue before the archive counts
-	// as failing. It is also the minimum grace period for the full test restore.
+	// proofGrace is how late the periodic check of an archive may be before the delay is reported as an error.
+	// A periodic test restore may be at least this late as well.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval limits how often an idle database's restorability checks and test restores are
-	// reported to the cluster. A result with the same TXID as the last reported one triggers a report only
-	// after this interval.
+	// proofReportInterval limits Raft writes for an idle database. Verifying its archive yields the same TXID
+	// every time, so a new result is saved only if it is at least this much newer than the saved one.
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the archive's restorability check (due at least daily) or its test restore is
-// overdue by more than a grace period. The since argument is the earliest time at which a node could have run
-// them; neither counts as due before then. A check or test that has never succeeded is not an error, because
-// the report may come from an earlier version or from a new archive.
+// Expired returns an error if the archive has gone unverified for too long. A quick check is due at least
+// daily, and a full test restore as often as the policy says. Each may be late by a grace period.
+//
+// Nothing can be verified while a node is down, so the caller passes its start time. The grace periods begin no
+// earlier than that time.
+//
+// A verification that has never succeeded is not an error: the archive may be new, or an older lsnode version
+// may have written r.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("restorability check", proveIdle, proofGrace, since, now),

@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// proveAfter is the delay with which an upload schedules a check that the archive is restorable.
+	// proveAfter is how soon after an upload the archiver checks that the archive can be restored.
 	proveAfter = 15 * time.Second
-	// proveFirst is the delay before the first restorability check of a database that was archived in an
-	// earlier term. It grows by proveFirstEach for each registered database, so that a failover with many
-	// databases does not flood the store.
+	// After a failover, the new primary checks that each archived database can be restored. The check of the
+	// nth database is delayed by proveFirst + n*proveFirstEach, so that many databases do not flood the store
+	// with requests.
 	proveFirst     = 2 * time.Second
 	proveFirstEach = 250 * time.Millisecond
-	// The interval between restorability checks of an idle database is proveIdleEach times the number of
-	// registered databases, capped at proveIdle. The multiplication keeps the total rate of store requests
-	// low.
+	// These constants set how often the archiver checks that an idle database can be restored. With n
+	// databases, each one is checked every n hours, but at least once a day. This keeps the total rate of store
+	// requests low.
 	proveIdleEach = time.Hour
 	proveIdle     = 24 * time.Hour
 	// fullListInterval is how often a restorability check lists all of a database's objects. To save requests
@@ -34,9 +34,11 @@ const (
 	healLongest = 6 * time.Hour
 )
 
-// prove checks that the archive of d can be restored. It plans a restore from the contents of the store, and
-// inspects the objects that the restore would read. It repairs damage from the log where possible. Otherwise
-// it schedules a snapshot of the live database.
+// prove checks that d can be restored from its archive. It plans a restore and inspects the objects that the
+// restore would read.
+//
+// If an object is missing or damaged, prove tries to rebuild it from this node's transaction log. If the log
+// cannot supply the object, prove schedules a snapshot of the live database.
 func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error {
 	if time.Since(d.fullListAt) >= fullListInterval {
 		d.outline, d.fullListAt = nil, time.Now()
@@ -75,9 +77,9 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
-// expectedEnd returns the TXID that a restore from an intact archive should reach: the last one archived by
-// this primary or an earlier one. It returns zero if this node's log does not have that transaction with the
-// same checksum.
+// expectedEnd returns the TXID that a restore should reach if the archive is intact: the last one recorded as
+// archived. That record may describe commits that the cluster has since discarded. So expectedEnd returns zero
+// unless this node's transaction log confirms the record.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -99,7 +101,7 @@ func checkReaches(plan *restore.Plan, archived walstream.TXID) error {
 	return nil
 }
 
-// idleIntervalLocked returns the interval between restorability checks of an idle database.
+// idleIntervalLocked returns how often to check that an idle database can still be restored from its archive.
 func (a *Archiver) idleIntervalLocked() time.Duration {
 	return min(time.Duration(max(1, len(a.databases)))*proveIdleEach, proveIdle)
 }
@@ -153,7 +155,7 @@ func rewrite(ctx context.Context, s store.Store, key string) error {
 	return nil
 }
 
-// proveBy schedules a restorability check no later than at.
+// proveBy schedules a check that the archive can be restored. The check is due no later than the given time.
 func (s *planner) proveBy(at time.Time) {
 	if s.proveAt.IsZero() || at.Before(s.proveAt) {
 		s.proveAt = at
@@ -168,9 +170,8 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 		s.proveBy(now.Add(proveAfter))
 	}
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		// The idle database's snapshot is old and must be renewed. That needs the last archived position, which
-		// is not known yet. Act as if there was a commit: that schedules an upload job, which looks up the
-		// position.
+		// The archived snapshot is old and must be uploaded again, but the archiver first has to know where the
+		// archive ends. Schedule an upload job, which finds that out even if there is nothing to upload.
 		s.sawCommit(now)
 	}
 }
@@ -182,8 +183,8 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		// The repair snapshot scheduled above needs the last archived position, which is not known yet. Act as
-		// if there was a commit: that schedules an upload job, which looks up the position.
+		// The archiver cannot repair the archive with a snapshot until it knows where the archive ends.
+		// Schedule an upload job, which finds that out even if there is nothing to upload.
 		s.sawCommit(now)
 	}
 }

@@ -20,8 +20,9 @@ import (
 // example, another node wrote to the current epoch's folder, which is reserved for this primary.
 var ErrForeign = errors.New("the archive already has an object with this name and different content that this node did not write")
 
-// putFile uploads f to a folder as a segment or snapshot. If the key exists, the object must be identical,
-// as it is after an upload whose response was lost. Otherwise the error wraps [ErrForeign].
+// putFile uploads f to a folder as a segment or snapshot. It never overwrites an object. Finding an identical
+// object there counts as success, so retries are safe. If it finds a different object, the error wraps
+// [ErrForeign].
 func (a *Archiver) putFile(ctx context.Context, s store.Store, d *Database, folder layout.Folder, level layout.Level,
 	f *ltxfile.File, c layout.Contents) (object, error) {
 	o := object{Segment: layout.Segment{Level: level, Min: f.Header.Min, Max: f.Header.Max}, Contents: c, size: f.Size()}
@@ -55,12 +56,13 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 	return nil
 }
 
-// folder holds the state of the archive folder into which this primary uploads one database. It tracks the
-// folder's manifest, and the point at which the folder continues an earlier epoch's folder.
+// folder describes the directory in the archive to which this primary uploads one database. Each epoch has its
+// own directory. A manifest in the directory says from which earlier epoch and position, if any, the uploads
+// continue.
 type folder struct {
 	mu sync.Mutex
-	// parent is the archived position, in an earlier epoch's folder, after which this folder's transactions
-	// start. Guarded by mu.
+	// parent is the last position that this epoch takes over from an earlier epoch's archive. This epoch's
+	// uploads continue from there. Guarded by mu.
 	parent      archiveEnd
 	hasManifest bool // The manifest is known to be stored. Guarded by mu.
 	// The encoded manifest; nil until it is built or loaded. The bytes are reused for every upload of the
@@ -110,7 +112,8 @@ func (f *folder) invalidateManifest() bool {
 	return f.text != nil
 }
 
-// resume initializes the folder from its stored manifest.
+// resume initializes f from a manifest that already exists in the archive. The caller passes the manifest in
+// both decoded and encoded form.
 func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -118,9 +121,9 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent makes the current epoch's archive folder start after the given position in an earlier epoch's
-// folder. The manifest records that position, so setParent changes nothing once the manifest has been built or
-// loaded. It reports whether the folder now starts after the given position.
+// setParent makes this epoch's uploads continue from e, a position that an earlier epoch archived. It returns
+// false if a different starting point is already fixed. The starting point is fixed once this epoch's manifest
+// has been built or loaded, because a manifest never changes.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -130,8 +133,8 @@ func (f *folder) setParent(e archiveEnd) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// pendingParent returns the earlier epoch whose archive folder this folder continues. The boolean is true if
-// there is such an epoch and this folder's manifest has not been built or loaded yet.
+// pendingParent returns the earlier epoch from which this epoch's uploads will continue. The boolean is false
+// if there is no such epoch, or if this epoch's manifest has already made the choice final.
 func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -175,7 +178,8 @@ func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error
 // archiveEnd is the position at the end of an archived segment or snapshot, from which this primary can
 // continue the archive. The zero value means that no such position was found.
 type archiveEnd struct {
-	epoch walstream.Epoch // epoch of the archive folder that holds pos
+	// epoch identifies the archive folder in which the segment or snapshot is stored.
+	epoch walstream.Epoch
 	pos   walstream.Position
 	at    time.Time // commit time at pos
 }

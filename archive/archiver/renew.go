@@ -40,7 +40,8 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	// An interrupted replacement of this snapshot may have left its temporary copy behind.
+	// An earlier call may have been interrupted and left an object under the temporary key. Delete that object
+	// so that the key can be used again.
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}

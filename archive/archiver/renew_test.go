@@ -41,10 +41,12 @@ func (k key) keys(t *testing.T, older ...key) *sealed.Keys {
 	return keys
 }
 
-// TestOtherRecipients checks the rotation of encryption keys. It starts with an unencrypted archive and
-// switches to three keys in turn. About a minute after each switch, the newest key alone must restore the
-// database, even an idle one. At the end, the first key must fail to restore the newest state, and all keys
-// together must restore the old states.
+// TestOtherRecipients checks the rotation of encryption keys. The archive starts unencrypted, and then gets a
+// new key three times. Soon after each change, the new key alone must be enough to restore the database, even
+// an idle one.
+//
+// At the end, the oldest key must fail to restore the newest state. All three keys together must still restore
+// the earlier states.
 func TestOtherRecipients(t *testing.T) {
 	first, second, third := newKey(t), newKey(t), newKey(t)
 	for _, atRest := range []bool{false, true} {
@@ -53,7 +55,9 @@ func TestOtherRecipients(t *testing.T) {
 			var ends []walstream.TXID
 			for i, keys := range []*sealed.Keys{
 				nil, first.keys(t), second.keys(t, first),
-				third.keys(t), // without the older keys, so the archiver cannot decrypt the existing encrypted objects
+				// In the last round, the archiver gets only the newest key, so it cannot decrypt what earlier
+				// rounds encrypted.
+				third.keys(t),
 			} {
 				w.sealKeys = keys
 				w.newTerm(testPolicy())

@@ -92,9 +92,9 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first segment to rebuild for a missing TXID range, which may have spanned several
-// segments. If the lost segments were still queued for compaction, their boundaries are known, and the result
-// has the original boundaries.
+// firstMissing returns the first segment to rebuild in order to fill a gap in the archive. The gap may have
+// held several segments. The planner remembers the segments that it has yet to merge, and uses them to recover
+// the original boundaries. Without that information, it returns the whole gap as one segment.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

@@ -62,15 +62,17 @@ func TestLostIsWrittenAgain(t *testing.T) {
 				w.newTerm(testPolicy())
 				w.run(3*time.Second, 300*time.Millisecond)
 				for _, damage := range []struct {
-					name  string
-					bad   []byte // content that overwrites the objects; nil deletes them
-					again bool   // delete the objects a second time, after they were repaired and merged
-					dies  bool   // simulate a failover before the archiver notices that the objects are damaged
+					name string
+					bad  []byte // content that overwrites the objects; nil deletes them
+					// again makes the test delete the same archive objects once more after the archiver has
+					// repaired them.
+					again bool
+					dies  bool // simulate a failover before the archiver notices that the objects are damaged
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
-					// Damage the manifest as well, except in the failover case. A new primary cannot rebuild
-					// the manifest of an earlier epoch.
+					// Also damage the epoch's manifest, unless this case simulates a failover. Only the primary
+					// that wrote a manifest can repair it.
 					if !damage.dies {
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
 					}

@@ -66,9 +66,9 @@ func (a *Archiver) idle() bool {
 	return a.running == [lanes]int{}
 }
 
-// resetLocked forgets what was archived and schedules an upload, which inspects the store again. Requests for a
-// snapshot or a restore point stay pending. Callers that wait for a test restore get errReset. The caller must
-// ensure that no job is running.
+// resetLocked discards the archiver's record of what it has uploaded for d, and schedules an upload that starts
+// by inspecting the store. Requests for a snapshot or a restore point stay pending. Pending calls to
+// [Archiver.Test] fail with errReset. The caller must ensure that no job is running.
 func (d *Database) resetLocked(now time.Time) {
 	old := d.plan
 	d.plan = newPlanner(old.policy, Report{}, now)

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestKeep checks that a restore can stop exactly at a transaction that was passed to Keep. Uploads fail for a
-// while, so more transactions are logged before that one is archived. In one variant, a failover leaves the
-// upload to the next primary.
+// TestKeep checks that Archiver.Keep makes it possible to restore to exactly the given transaction. The test
+// blocks uploads while more commits arrive, so the transaction would normally end up in the middle of a
+// segment. In one variant, a failover leaves the upload to the next primary.
 func TestKeep(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {

@@ -67,11 +67,11 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot is a renewal, which may have to replace an old or damaged
-// snapshot of the same transaction. A snapshot is a renewal if the database is unchanged and no snapshot was
-// requested.
+// prepareSnapshot reports whether the coming snapshot merely refreshes the archive of an unchanged database,
+// without having been requested. Such a snapshot may have the same key as an existing one, which the caller
+// must then replace.
 //
-// If a test restore found damage, prepareSnapshot also sets d.heal, so that the snapshot is read from the live
+// If a test restore has found damage, prepareSnapshot also arranges for the snapshot to be read from the live
 // database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()

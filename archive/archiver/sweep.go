@@ -104,8 +104,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old reports whether an object written at time t has reached the given age. If not, old makes sure that the
-// next search for expired objects is due no later than the moment when it does.
+// old reports whether an object written at time t has reached the age limit. If the object is still too young,
+// old notes when it will reach the limit, so that another search for expired objects can be scheduled.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -144,9 +144,11 @@ func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	}
 }
 
-// merged finds the segments of f that were already merged into larger ones. It marks them as expired once they
-// reach the age that Policy.Detail sets for their level. The expired range always ends where a larger segment
-// ends, so that a restore can continue from there with the remaining small segments.
+// merged marks small segments in f as expired if compaction has copied them into a larger segment and they are
+// old enough. Policy.Detail sets the required age.
+//
+// Segments that were merged together expire together. A restore can therefore apply the larger segment and then
+// continue with the small segments that remain.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -163,8 +165,9 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering returns a higher-level segment that contains all transactions of o and that restores may use (it
-// ends at or before f.limit). It searches the levels above l, lowest first, and ignores snapshots.
+// covering looks for a segment above compaction level l that contains all transactions of o. It returns the
+// match from the lowest such level. It ignores snapshots, and segments that extend past the part of this folder
+// that restores use.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -176,8 +179,9 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// Ignore an object that starts at TXID 1. It is a copy of the entire database, not a result of
-		// compaction, so it does not make smaller segments expire.
+		// Small segments may expire early only if compaction has merged them into a larger one. An object that
+		// starts at TXID 1 does not count, because it is a copy of the entire database and not the result of a
+		// merge.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -185,10 +189,11 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder decides whether one epoch's entire archive folder has expired, and records it if so. Normally that
-// happens once the folder's newest object is older than the retention period. If the based argument is true,
-// the folder expires immediately. The caller passes true if a later folder has a snapshot older than the
-// retention period, which makes this folder unnecessary.
+// folder marks an epoch's entire archive folder as expired if everything in it is older than the retention
+// period.
+//
+// A later epoch may have a snapshot that is itself older than the retention period, which makes f unnecessary.
+// In that case the caller sets based to true, and f expires regardless of its age.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {
@@ -201,8 +206,8 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 	}
 }
 
-// sweep finds the expired objects of database d and queues them for deletion. The queued deletions are recorded
-// in the Raft state with the next progress report, before any of them runs.
+// sweep finds the expired objects in the archive of d and queues them for deletion. They are deleted later,
+// once the queue has been saved in the Raft state.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	folders, err := listFolders(ctx, s, d.name)
 	if err != nil {
@@ -222,8 +227,11 @@ func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now ti
 const deleteBatchSize = 1000
 
 // remove deletes the expired objects whose grace period has passed. It first checks that they are still
-// expired, because after a recovery from quorum loss a new folder may depend on them. If the store denies a
-// deletion, remove logs a warning and returns nil, since backup credentials often lack that permission.
+// unneeded. A recovery from quorum loss can take the database back to an older position, which makes old
+// objects necessary again.
+//
+// If the store denies a deletion, remove logs a warning and returns nil, because backup credentials often lack
+// that permission.
 func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now time.Time) error {
 	a.mu.Lock()
 	decided, void, next := d.plan.removable(now)

@@ -20,8 +20,8 @@ func sweepPolicy() Policy {
 	}.WithDefaults()
 }
 
-// TestDeletesWait checks that the archiver deletes an object only after it has reported the planned deletion to
-// the cluster and the grace period has passed.
+// TestDeletesWait checks that the archiver does not delete an expired object too early. It must first announce
+// the deletion to the cluster. The grace period must also have passed.
 func TestDeletesWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

@@ -69,8 +69,8 @@ func (t *testState) healed(now time.Time) {
 	}
 }
 
-// test restores the newest state of a database and discards the output. If it finds damage, it schedules a
-// snapshot of the live database.
+// The test method verifies the archive of d by restoring its newest state and discarding the output. If the
+// archive is damaged, the method schedules a new snapshot to repair it.
 func (a *Archiver) test(ctx context.Context, d *Database) error {
 	began, restoring := time.Now(), a.cfg.Test
 	if restoring == nil {

@@ -102,9 +102,9 @@ func TestFindsWrongByte(t *testing.T) {
 	}
 }
 
-// TestRenewed checks that the archiver periodically uploads the objects that an idle database needs for a
-// restore again. None may get older than twice the retention period. The database must stay restorable even
-// while the upload of its snapshot fails.
+// TestRenewed checks that the archiver periodically re-uploads the archive of an idle database. No object that
+// a restore needs may get older than twice the retention period. The database must stay restorable even while a
+// re-upload is failing.
 func TestRenewed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -143,7 +143,7 @@ func TestRenewed(t *testing.T) {
 	})
 }
 
-// TestExpired checks that overdue restorability checks and test restores are reported as errors.
+// TestExpired checks that an error is reported if the archive has not been verified for too long.
 func TestExpired(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	p, hour := testPolicy(), time.Hour
@@ -157,8 +157,8 @@ func TestExpired(t *testing.T) {
 		{0, 0, 1000 * hour, ""},
 		{29 * hour, 300 * hour, 1000 * hour, ""},
 		{31 * hour, 24 * hour, 1000 * hour, "restorability check was at 2026-02-28T05:00:00Z, up to transaction 7; the next has been due since 2026-03-01T05:00:00Z"},
-		// The restorability check and the test restore fell due while the node was stopped. It started only an
-		// hour ago, so neither counts as overdue.
+		// Both verifications of the archive are very old, but the node has been running for only an hour. That
+		// is within the grace period after a start, so there is no error.
 		{1000 * hour, 1000 * hour, hour, ""},
 		{hour, 340 * hour, 1000 * hour, "last successful test restore was at"},
 	} {

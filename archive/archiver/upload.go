@@ -75,9 +75,11 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 	return d.plan.archived
 }
 
-// uploadSegment uploads one segment with the transactions after the last archived position (the from argument),
-// up to goal at most. The slow argument is the duration of the previous upload. A retry uses the same
-// boundaries and therefore the same bytes, so it recognizes an earlier attempt that did reach the store.
+// uploadSegment uploads the next batch of unarchived transactions as one segment, going no further than goal.
+// The caller passes the duration of the previous upload, because slow uploads call for larger segments.
+//
+// A failed upload may still have reached the store. A retry therefore sends exactly the same bytes, so that an
+// existing copy counts as success.
 func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database, from, goal walstream.Position,
 	slow time.Duration) (err error) {
 	until := a.segmentLimit(d, from, goal)
@@ -113,9 +115,11 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	return nil
 }
 
-// checkParent verifies that this epoch's first segment can follow the segments in the earlier epoch's folder.
-// It does nothing once this epoch's folder has been started. The error wraps [compose.ErrGap] if the earlier
-// folder's manifest is unusable or has another page size. The caller then uploads a snapshot instead.
+// checkParent verifies that a new primary can append segments to what an earlier epoch archived. The error
+// wraps [compose.ErrGap] if that epoch's manifest is unusable or the page size has changed. The caller then
+// uploads a snapshot instead.
+//
+// The check is skipped once the new primary has built or loaded its own manifest.
 func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {
@@ -136,14 +140,16 @@ func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, 
 	return nil
 }
 
-// collect adds the logged transactions for one segment to c. They start after from.TXID and end no later than
-// the until argument. Except when retrying an upload, collect stops early at the policy's size limit or time
-// span. It returns the position and commit time of the last transaction added.
+// collect reads one segment's worth of transactions from the log into c, within the given bounds. It returns
+// the position and commit time of the last transaction added.
+//
+// It normally stops once the segment is large enough or spans enough time. These limits do not apply to a
+// retried upload, which must end where the first attempt did.
 func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Database, from walstream.Position,
 	until walstream.TXID, slow time.Duration) (walstream.Position, time.Time, error) {
 	end, _ := a.cfg.Log.LastHeader(d.name)
-	// The variable full is the segment's cutoff time: commits at or after it go into the next segment. The
-	// cutoff is computed when the first transaction is added.
+	// Each segment has a cutoff time, which is computed when its first transaction is added. Commits at or
+	// after the cutoff go into the next segment.
 	policy, full := a.policy(), time.Time{}
 	return compose.Collect(ctx, c, a.cfg.Log, d.name, from, until, func(t *walstream.Txn) bool {
 		if !full.IsZero() {
@@ -159,8 +165,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 	})
 }
 
-// uploadBase uploads a snapshot read from the live database. The snapshot starts a new archive, or resumes
-// one that segments cannot continue, as after a gap in the log.
+// uploadBase uploads a snapshot of the live database. It is used when the archive is empty, or when new
+// transactions cannot be appended to it, for example because the log no longer has them all.
 func (a *Archiver) uploadBase(ctx context.Context, s store.Store, d *Database) error {
 	f, c, err := a.fromDatabase(ctx, d)
 	if err != nil {

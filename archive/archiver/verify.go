@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Limits of the backoff between checks while FlushVerified waits for a repair.
+// FlushVerified polls a damaged archive until it has been repaired. The delay between polls doubles from
+// recheckFirst to recheckLongest.
 const (
 	recheckFirst   = 250 * time.Millisecond
 	recheckLongest = 8 * time.Second
@@ -20,7 +21,8 @@ const (
 // modified.
 type checked struct {
 	outline *restore.Outline
-	sizes   map[string]int64 // sizes, by key, of the objects that passed the check
+	// sizes holds the size of each archived object that was found intact, by key.
+	sizes map[string]int64
 }
 
 // FlushVerified is like [Archiver.Flush], but if there is nothing to upload, it checks that the archive is
@@ -30,8 +32,8 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// If Flush has nothing to upload, it succeeds without contacting the store. In that case, the store must
-	// be checked below.
+	// Note whether there are transactions to upload. If there are none, flushing proves nothing about the
+	// store, so the archive needs a separate check afterward.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
@@ -53,9 +55,11 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	}
 }
 
-// verify checks that the archive is restorable up to goal. If it finds damage, it schedules a repair, but
-// does not write to the store itself. It runs in the caller's goroutine, because a maintenance job could wait
-// minutes behind a snapshot.
+// verify checks that the archive can be restored up to goal. If it finds damage, it schedules a repair but does
+// not write to the store itself.
+//
+// The check runs in the caller's goroutine. In the archiver's job queue, it could wait minutes for a snapshot
+// to finish.
 func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID) error {
 	d, last := a.lastChecked(name)
 	if d == nil {
@@ -82,9 +86,9 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	return err
 }
 
-// lastChecked returns the named database, or nil if it is not registered. It also returns what the next
-// restorability check can reuse: the last check's result, plus the sizes of the objects uploaded since. The
-// next check need not open objects whose size it knows.
+// lastChecked looks up a database and returns it with the result of the last successful check of its archive.
+// It adds recently uploaded objects to that result, so that the next check need not open them either. The
+// database is nil if the name is not registered.
 func (a *Archiver) lastChecked(name string) (*Database, checked) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

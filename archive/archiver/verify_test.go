@@ -87,8 +87,8 @@ func TestForgetWakesWaiters(t *testing.T) {
 	})
 }
 
-// Soon after it starts, a new primary confirms in the store that the database is archived, even if there are no
-// new commits. It then sets Status.Found.
+// Soon after it starts, a new primary checks the object store for the database's archive, even if there are no
+// new commits. Its status then reports the archive as found.
 func TestNewTermFindsIdleDatabase(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

@@ -31,11 +31,13 @@ const (
 // world simulates a single-node cluster with one database in virtual time. It has a real log on disk, and
 // an in-memory database and store. It records the database's content after each transaction.
 type world struct {
-	t         *testing.T
-	rnd       *rand.Rand
-	dir       string
-	store     *store.Memory
-	sealKeys  *sealed.Keys  // keys that the test restores with and gives to the next archiver; nil disables encryption
+	t     *testing.T
+	rnd   *rand.Rand
+	dir   string
+	store *store.Memory
+	// sealKeys are the encryption keys for restores and for archivers that are started from now on. If nil,
+	// encryption is off.
+	sealKeys  *sealed.Keys
 	termStore store.Store   // the store that the current archiver uses, with encryption and clock skew applied
 	skew      time.Duration // How far the store's clock lags behind the host's. It takes effect at the next newTerm call.
 	log       *txlog.Log
@@ -56,8 +58,9 @@ type world struct {
 	committed   walstream.Position // position durable on a quorum; zero means the end of the log
 	opens       int                // how often the database was opened for reading
 	reportsFail bool               // if true, the simulated cluster rejects the archiver's progress reports
-	decided     []Range            // all deletions that the archiver has ever reported to the cluster
-	clockErr    error              // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
+	// decided accumulates every range of expired objects that the archiver has announced it will delete.
+	decided  []Range
+	clockErr error // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
 
 	archiver *Archiver
 	end      func()

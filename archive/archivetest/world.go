@@ -52,10 +52,11 @@ type Options struct {
 // term holds the transactions of one epoch. The branch field is the last TXID that the epoch shares with its
 // parent epoch.
 type term struct {
-	epoch   walstream.Epoch
-	parent  *term
-	branch  walstream.TXID
-	commits []commit // the epoch's own transactions, which follow those shared with its parent
+	epoch  walstream.Epoch
+	parent *term
+	branch walstream.TXID
+	// commits holds the transactions made in this epoch, without those inherited from earlier epochs.
+	commits []commit
 	folder  layout.Folder
 	table   *pagesum.Table // page checksums after the epoch's last generated transaction
 }
@@ -72,9 +73,17 @@ func Build(t testing.TB, st store.Store, database, script string) *World {
 	return New(t, st, database, Options{}, script)
 }
 
-// New builds an archive from a script with one command per line. A command is either "epoch N [parent N
-// branch N]", or a level (raw, 30s, 5m, 1h, snapshot) followed by TXID ranges. A snapshot is specified by
-// its last TXID alone.
+// New builds a test archive from a script with one command per line. For example:
+//
+//	epoch 1
+//	snapshot 1
+//	raw 2-3 4-6
+//	epoch 2 parent 1 branch 3
+//	raw 4-5
+//
+// An "epoch" line starts an epoch. Here, epoch 2 continues from transaction 3 of epoch 1. A "snapshot" line
+// writes a snapshot at the given TXID. A "raw" line writes one segment for each TXID range. For compacted
+// segments, replace "raw" with the compaction level: 30s, 5m or 1h.
 func New(t testing.TB, st store.Store, database string, o Options, script string) *World {
 	t.Helper()
 	if o.PageSize == 0 {

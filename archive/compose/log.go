@@ -30,9 +30,9 @@ type Log interface {
 	Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error]
 }
 
-// Collect adds to c the logged transactions that follow the position given in the from argument. It stops at
-// the end of the log, or after the TXID given in the until argument. It also stops before a transaction for
-// which the enough callback returns true.
+// Collect reads transactions from the log and adds them to c. It starts just after the given position, and
+// stops after the given TXID or at the end of the log. The callback can stop it earlier by returning true for a
+// transaction, which is then not added.
 //
 // Collect returns the position and commit time of the last transaction added. The error wraps [ErrGap] if the
 // log does not contain the starting position, the page size changes, or nothing was added.
@@ -71,9 +71,10 @@ func Collect(ctx context.Context, c *ltxfile.Collector, log Log, db string, from
 	return last, at, nil
 }
 
-// Segment rebuilds the segment s from the log. It returns the file and its metadata, without the Sum field.
-// Temporary files go in dir. The error wraps [ErrGap] if the log lacks the transactions, or if s does not start
-// and end at the boundaries of log entries.
+// Segment rebuilds the archive segment s from the transaction log, using dir for temporary files. It returns
+// the file and its metadata. The caller must add the file's checksum to the metadata.
+//
+// The error wraps [ErrGap] if the log cannot supply exactly the transactions of s.
 func Segment(ctx context.Context, dir string, log Log, db string,
 	s layout.Segment) (_ *ltxfile.File, _ layout.Contents, err error) {
 	from, _ := log.At(db, s.Min-1)

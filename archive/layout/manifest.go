@@ -40,9 +40,11 @@ type Epoch struct {
 	Created  time.Time       `json:"created"`
 	PageSize uint32          `json:"pageSize"`
 
-	// Parent is the epoch of the folder that this folder continues. It is zero if there is none, and this
-	// folder then starts with a snapshot. Branch is the last transaction that a restore reads from the parent,
-	// so this folder's segments start at Branch+1. BranchChecksum is the database checksum at Branch.
+	// These fields link this epoch's archive to an earlier one. A restore reads the epoch Parent up to
+	// transaction Branch, and continues in this epoch at Branch+1. BranchChecksum is the database checksum at
+	// Branch.
+	//
+	// If Parent is zero, there is no link, and this epoch's archive starts with a snapshot.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`

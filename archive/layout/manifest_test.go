@@ -87,9 +87,10 @@ func TestIsSegment(t *testing.T) {
 	for key, want := range map[string]bool{
 		EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}):      true,
 		EpochFolder("app", 3, false).Key(Segment{LevelSnapshot, 1, 9}): true,
-		// IsSegment accepts only S3 keys, not those of a local directory.
+		// An archive in a local directory uses paths such as "ltx/0/" where S3 uses "0000/". IsSegment accepts
+		// only the S3 form.
 		EpochFolder("app", 3, true).Key(Segment{LevelRaw, 7, 9}): false,
-		// a segment of another archive that is stored under the prefix "other/"
+		// A key with an extra leading directory belongs to another archive and must be rejected.
 		"other/" + EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}): false,
 		EpochFolder("app", 3, false).Manifest():                              false,
 		"app/0000000000000003/00009/0000000000000001-0000000000000009.ltx":   false,

@@ -47,7 +47,7 @@ func (f Folder) Level(l Level) string {
 	return path.Join(f.Prefix, fmt.Sprintf("%04x", int(l))) + "/"
 }
 
-// Manifest returns the key of the folder's epoch.json.
+// Manifest returns the key of the epoch.json file in f.
 func (f Folder) Manifest() string { return path.Join(f.Prefix, "epoch.json") }
 
 // Segment identifies an object that holds the changes of transactions Min to Max or, in LevelSnapshot, the

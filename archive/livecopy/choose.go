@@ -16,8 +16,8 @@ type relation int
 const (
 	same  relation = iota // the archive destination's newest state equals the replica's state
 	ahead                 // the archive destination has a later state of the replica's history, or no replica exists yet
-	// behind means that the archive destination holds the replica's cluster, but cannot update the replica. Its
-	// newest state is older than the replica's, or ends with a commit that the cluster has discarded.
+	// behind means that an archive comes from the same cluster as the replica but has nothing newer to offer.
+	// Either it ends before the replica's position, or its last commit was discarded by the cluster.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
@@ -28,8 +28,9 @@ type answer struct {
 	// poll has finished or timed out.
 	began time.Time
 	head  restore.Head
-	// unconfirmed is how stale the poll's result may be. The poll may have missed commits that were archived up
-	// to this long before it started; see [restore.Trail.Poll].
+	// unconfirmed is how out of date the result of polling the archive may be. For example, 4s means that
+	// commits archived in the four seconds before the poll may be missing from the result. See
+	// [restore.Trail.Poll].
 	unconfirmed time.Duration
 	// continues matters only if the destination holds a Litestream backup. It reports whether that is still the
 	// backup from which the local replica was built, rather than a reinitialized or different one.
@@ -37,7 +38,7 @@ type answer struct {
 	err       error
 }
 
-// ok reports whether the destination has returned its newest state.
+// ok reports whether a poll of the archive has finished and succeeded.
 func (a answer) ok() bool { return !a.began.IsZero() && a.err == nil }
 
 // relate compares the destination's newest state with the replica's.
@@ -60,9 +61,9 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the polled destination holds an obsolete history, compared with the newest known
-// state of the database. The history is obsolete if the newest state belongs to another cluster. It is also
-// obsolete if the newest state's epoch has discarded the destination's last commit.
+// superseded reports whether the archive that was polled is obsolete, given the newest known state of the
+// database. It is obsolete if that state comes from a different cluster, or if the archive's last commit was
+// lost when a later epoch began.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -79,14 +80,14 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the archive destinations that the replica may follow, best first. The later
-// ones serve as fallbacks if the best cannot be read.
+// candidates returns the indexes of the archives from which the replica may be updated, best first. The later
+// ones are fallbacks in case the best cannot be read.
 //
-// The replica never moves to an older state of its cluster. It may move to an unrelated history, such as
-// another cluster's, in two cases:
-//   - [restore.Head.Compare] ranks that history above the replica. Between clusters, the more recently created
-//     manifest wins.
-//   - Every destination has answered, and none holds the replica's history. This happens, for example, when the
+// The replica never moves back to an older state of its own cluster. It may switch to an archive with unrelated
+// data, such as another cluster's, in two cases:
+//   - [restore.Head.Compare] ranks the archive as newer than the replica. Of two clusters, the one that started
+//     archiving its latest epoch more recently counts as newer.
+//   - All archives have responded, and all are unrelated to the replica. This happens, for example, when the
 //     operator configures another archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
@@ -105,24 +106,25 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 // assessment says how fresh the replica is and which archive destinations have problems, based on the latest
 // poll of each destination.
 type assessment struct {
-	// errs holds an error or nil for each archive destination. A destination that merely lags behind the
-	// replica has no error, provided that another destination has the replica's state.
+	// errs holds an error or nil for each store that holds the archive. Lagging behind the replica counts as an
+	// error only if none of the stores is at the replica's position.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
-	// current is the time up to which the replica is known to have every archived commit; zero if unknown.
+	// current says how fresh the replica is: it has every commit that was archived before this time. It is zero
+	// if unknown.
 	current time.Time
 }
 
-// assess determines how fresh the replica is, from the latest poll result of each archive destination. Call it
-// after updating the replica. The committed argument is the commit time of the replica's position, if known.
+// assess determines how fresh the replica is, from the latest poll of each store that holds the archive. Call
+// it after updating the replica, and pass the time of the replica's last commit if known.
 //
-// Freshness is unknown unless some destination ends at the replica's state and no usable one has a newer state.
-// Each successful poll covers the commits that were archived up to some time. If every poll succeeded, the
-// replica is current as of the earliest of those times.
+// Freshness can be determined only if the replica has caught up. Some store must be at the replica's position,
+// and no store may have an update for it.
 //
-// If a poll failed, that destination may have newer commits, and the others may be stale. The replica then
-// counts as current only up to its last commit time. The reported lag of an idle database therefore grows until
-// every destination answers again.
+// If all polls succeeded, the replica is as fresh as the stalest poll result.
+//
+// If a poll failed, that store may have newer commits. The replica then counts as fresh only up to its last
+// commit. The reported lag of an idle database therefore grows until every store responds again.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)

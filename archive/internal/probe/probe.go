@@ -5,9 +5,11 @@
 // so only its last one has to be guessed. The cost depends on the commit rate and not on the size of the
 // directory, and writers need not cooperate.
 //
-// A probe that finds nothing proves nothing, because the next segment may be longer than any guess. The proof
-// comes later. Suppose that a guessed name was missing at time T and exists now. Segments are published in
-// order, so no later segment existed at T either. The reader therefore had every segment at T.
+// If a probe finds nothing, a new segment may still exist, because it may be longer than any guess. A later
+// probe can settle the question. For example, a reader has all segments up to transaction 10, and probes for
+// "11-12" at noon without success. A second later, "11-12" exists. So the next segment did not exist at noon,
+// and neither did any later one, because segments are published in order. The reader now knows that it was up
+// to date at noon.
 package probe
 
 import (
@@ -29,7 +31,7 @@ const (
 	entriesPerGuess = 4
 )
 
-// Dir is a directory of segments.
+// Dir is a directory in an archive. Its files are segments, each of which holds a range of transactions.
 type Dir interface {
 	// ModTime returns the directory's modification time.
 	ModTime() (time.Time, error)
@@ -37,13 +39,16 @@ type Dir interface {
 	Existing(keys []string) ([]store.Object, error)
 }
 
-// Request describes a directory in which a reader looks for new segments. It lets a store guess the segments'
-// keys instead of listing the directory.
+// Request tells a store how to find a directory's new segment files without listing the directory. It provides
+// candidate file names, which the store tests for existence.
 type Request struct {
-	Prefix  string // the directory, with a trailing "/"
-	Last    string // key of the newest segment that the reader has seen
-	Guesses int    // number of guesses at the next segment's key that each call of the Next field returns
-	// Next returns the likely keys of the segment that follows the given one, in ascending order.
+	Prefix string // the directory, with a trailing "/"
+	// Last is the key of the newest segment that the caller already knows about.
+	Last string
+	// Guesses is how many candidate keys are tried to find one new segment.
+	Guesses int
+	// Next guesses the key of the segment that follows the given one. A key includes the segment's last
+	// transaction, which is not known in advance, so Next returns several candidates in ascending order.
 	Next func(key string) []string
 }
 
@@ -51,29 +56,36 @@ type Request struct {
 // value is ready to use. It is not safe for concurrent use.
 type Tail struct {
 	request Request
-	probed  bool // the current poll was answered by guessing keys, without listing the directory
+	// probed is true if the latest search for new segments tested likely file names instead of listing the
+	// directory.
+	probed bool
 
 	grew     time.Time // when a poll last found a new segment
 	complete time.Time // the reader has seen every segment that existed at this time
 	// modified is the directory's modification time when Find last found a new segment or noticed a change. A
 	// different time means that the directory has changed again.
 	modified time.Time
-	missed   []string  // the guessed segment keys of the last existence check that found nothing
+	// missed holds the file names that were tried in the last unsuccessful attempt to guess the next segment's
+	// name.
+	missed   []string
 	missedAt time.Time // start time of the last existence check that found none of the guessed segment keys
 }
 
 type contextKey struct{}
 
-// Allow returns a context that lets a store skip listing the directory r.Prefix. The store may call [Tail.Find]
-// instead, which guesses the keys of new segments. A context is used rather than an optional interface, because
-// it also reaches a store that is wrapped by other stores.
+// Allow returns a context that permits a store to skip listing the directory r.Prefix. The store may instead
+// find new segments by trying likely file names, with [Tail.Find].
+//
+// The permission travels in a context because an optional interface would be hidden by stores that wrap other
+// stores.
 func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	t.request = r
 	return context.WithValue(ctx, contextKey{}, t)
 }
 
-// From returns the Tail that [Tail.Allow] attached to ctx for the directory prefix, or nil if there is none. A
-// store can use the Tail to find new segments without listing the directory.
+// From tells a store whether it may guess the names of new segments instead of listing the directory prefix. If
+// the caller has permitted that with [Tail.Allow], From returns the state to use for guessing. Otherwise it
+// returns nil.
 func From(ctx context.Context, prefix string) *Tail {
 	if t, ok := ctx.Value(contextKey{}).(*Tail); ok && t.request.Prefix == prefix {
 		return t
@@ -81,9 +93,11 @@ func From(ctx context.Context, prefix string) *Tail {
 	return nil
 }
 
-// Find looks for new segments in d by guessing their keys. It returns the newest segment that the reader has
-// already seen, followed by the new ones. The entries argument is the approximate number of files in d. If ok
-// is false and err is nil, the store must list the directory instead.
+// Find looks for new segments in d by testing whether files with likely names exist. It returns the newest
+// segment that was already known, followed by the new ones.
+//
+// The caller passes the approximate number of files in d, so that Find can tell whether a listing would be
+// cheaper. If ok is false and err is nil, the caller must list the directory instead.
 func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err error) {
 	if time.Since(t.grew) >= MaxIdle || t.request.Guesses > entries/entriesPerGuess {
 		return nil, false, nil
@@ -115,8 +129,8 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The directory has changed, but none of the guessed keys exists. A new segment may have more
-		// transactions than any guess allowed for, so make the store list the directory.
+		// The directory has changed, but trying likely file names found no new segment. There may be one with
+		// an unexpected name, so have the caller list the directory.
 		t.modified = before
 		return nil, false, nil
 	}
@@ -124,9 +138,10 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 	return found, true, nil
 }
 
-// Finish ends one poll of the directory, and returns the time up to which the reader has seen every segment.
-// The began argument is the poll's start time. Set grew if the poll found new transactions. Set listed if the
-// reader fell back to a full listing, even though [Tail.Find] may have succeeded.
+// Finish ends one poll of the directory for new segments. It returns a time before which no segment was missed.
+//
+// The caller passes the poll's start time, whether the poll found new transactions, and whether the caller
+// listed the directory itself. After a listing, the result is the poll's start time.
 func (t *Tail) Finish(began time.Time, grew, listed bool) (complete time.Time) {
 	if grew {
 		t.grew = time.Now()

@@ -37,9 +37,9 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 	return nil, nil
 }
 
-// When Finish reports that the reader has seen every segment up to some time, no earlier segment may be
-// missing. This must hold even if a new segment's key is not among the guessed ones and the directory's
-// modification time stays the same. The reported time must also stay within about MaxIdle of the present.
+// A reader that finds new segments by guessing their file names must never wrongly claim to be up to date as of
+// some time. This must hold even if a segment has an unexpected name and the directory's modification time does
+// not change. The claimed time must also stay reasonably close to the present.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guesses, seed, polls = 8, 1, 2000
@@ -57,7 +57,9 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
 				for range 1 + rng.IntN(2) {
-					d.add(1 + rng.IntN(guesses+1)) // the segment is sometimes longer than any guess, so only a listing finds it
+					// Sometimes add a segment with so many transactions that its name cannot be guessed. Only a
+					// directory listing finds it.
+					d.add(1 + rng.IntN(guesses+1))
 				}
 			}
 			time.Sleep(200 * time.Millisecond)
