@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A poll of the archive can miss commits that were archived shortly before it started. That unconfirmed period
-// must count as replication lag, even if the replica matches the poll's result.
+// A poll of the archive may miss the commits of the last few seconds. Those seconds must count as replication
+// lag, even if the replica has everything that the poll found.
 func TestUnconfirmedPoll(t *testing.T) {
 	now, head := time.Now(), restore.Head{Position: walstream.Position{Epoch: 1, TXID: 5, Checksum: 7}}
 	answers := []answer{{began: now, head: head}, {began: now, head: head, unconfirmed: 4 * time.Second}}

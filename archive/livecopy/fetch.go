@@ -23,7 +23,9 @@ type fetched struct {
 	restore.Result
 	file    *os.File
 	allSums *restore.PageSums // checksums of all pages for a full restore; nil for an incremental plan
-	changed []uint32          // pages fetched by an incremental plan, in ascending order
+	// changed lists the numbers of the downloaded pages in ascending order. It is not used if the entire
+	// database was downloaded.
+	changed []uint32
 }
 
 // fetch downloads the pages of a restore plan into a temporary file in dir. The caller must close the

@@ -36,15 +36,15 @@ type Config struct {
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that the replica cannot follow one of the stores that hold the archive. That store has only
-// an older state than the replica, commits that the cluster has discarded, or an unrelated history.
+// ErrBehind means that one of the stores that hold the archive cannot update the replica. The store's data is
+// older than the replica, was discarded by the cluster, or is unrelated to the replica.
 var ErrBehind = restore.ErrBehind
 
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
 const pollTimeout = 5 * time.Second
 
-// maxInitialPauses is the longest backoff between polls while there is no replica yet, as a multiple of
-// Config.Interval.
+// maxInitialPauses limits the backoff while waiting for a database to appear in the archive. The pause between
+// polls is then at most maxInitialPauses * Config.Interval.
 const maxInitialPauses = 5
 
 // MaxPauses is the longest backoff between polls, as a multiple of Config.Interval.
@@ -55,10 +55,11 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current is the time up to which the replica is known to have every archived commit, or zero if that is
-	// unknown. It normally advances with each poll, provided that all archive destinations respond and none is
-	// ahead of the replica. While a destination does not respond, Current can advance no further than the time
-	// of the replica's last commit.
+	// Current says how fresh the replica is: it has every commit that was archived before this time. It is zero
+	// if unknown.
+	//
+	// Current normally advances with each poll once the replica has caught up. An archive store that does not
+	// respond may hold newer commits, so Current then advances no further than the replica's last commit.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
@@ -163,8 +164,8 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether to keep polling an archive destination that returned err, while there is no
-// replica yet. It is true if the database's first snapshot may still appear there without the operator's help.
+// worthWaiting reports whether to keep polling an archive after the first attempts to create a replica from it.
+// It is true if err is nil or may go away with time, as when the database has not been archived yet.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
@@ -202,9 +203,8 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// Promote tries each archive destination only once, so it cannot retry a download that it has abandoned.
-	// Use a short stall timeout while another destination is left to try, and a long one for the last
-	// destination.
+	// Abandoning a slow download is final during a promotion, because each archive store is tried only once. So
+	// give up quickly while another store is left to try, but wait much longer for the last store.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -266,8 +266,8 @@ func (f *Follower) evaluate(l *live, p *poller) assessment {
 	return s
 }
 
-// publish updates the Follower's status from the assessment of the latest polls. It also logs when an archive
-// destination fails or recovers.
+// publish updates the Follower's status with the replica's position and with the freshness and errors in s. It
+// also logs when an archive store fails or recovers.
 func (f *Follower) publish(l *live, p *poller, s assessment) {
 	for i, d := range p.all {
 		switch err := s.errs[i]; {
@@ -286,9 +286,9 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// Update the time up to which the replica is known to be current. If every destination answered, the
-		// new time is reliable, so accept it even if it is earlier than the old one. Otherwise it is only an
-		// estimate from the last commit time, so accept it only if it is later.
+		// Record how fresh the replica is. If all archive stores responded, the new time is authoritative and
+		// replaces the old one. Otherwise it is only a cautious estimate, which must not move the time
+		// backward.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

@@ -92,8 +92,8 @@ func TestFollowAfterAbsence(t *testing.T) {
 	}
 }
 
-// A follower can also follow a Litestream backup. If that backup is deleted and started again, the follower
-// downloads the entire database.
+// A replica can be kept up to date from a Litestream backup. If the backup is deleted and a new database is
+// backed up in its place, the new database is downloaded in full.
 func TestFollowLitestream(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := newApplication(t, st)

@@ -18,23 +18,25 @@ const (
 	historyVersion = 1
 )
 
-// history identifies the cluster and epoch whose commits the replica follows. The replica's position is not
-// enough for that, because a position does not name a cluster. The history is written to historyFile before a
-// replica is created, and again when it changes. A replica from an earlier lsnode version has no such file. It
-// adopts the history of the first archive destination that it follows successfully.
+// history records which cluster and epoch the replica's commits come from. The replica's position alone cannot
+// tell two clusters apart.
+//
+// The record is saved before a replica is created, and again whenever it changes. A replica created by an older
+// lsnode version has no record. It gets one from the first archive that it follows successfully.
 type history struct {
 	Version int `json:"version"`
-	// Cluster, Epoch, Created and Start are copied from an epoch's manifest in the archive. That epoch is the
-	// highest one seen in the history that the replica follows.
+	// These four fields describe the newest epoch that the replica has followed: its cluster, its number, when
+	// its archiving began, and its starting position. They are copied from the epoch's manifest in the archive.
 	Cluster string             `json:"cluster"`
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// Reached is a position that the replica has reached in its current epoch. After a crash, the position in
-	// the replica's state file may still be in an earlier epoch. Reached then keeps the replica from following
-	// an archive that ends in that earlier epoch.
+	// Reached is a position that the replica has reached in its current epoch. The replica's exact position is
+	// saved less promptly, so after a crash it may still show an earlier epoch. Without Reached, an outdated
+	// archive from that earlier epoch could look newer than the replica.
 	Reached walstream.Position `json:"reached"`
-	// Fingerprints identify the history of a Litestream backup. They are empty for an lsnode archive.
+	// Fingerprints are set only if the replica follows a Litestream backup. They describe a few of the backup's
+	// files, so that a later poll can tell whether the backup was replaced by a different one.
 	Fingerprints []restore.Fingerprint `json:"fingerprints,omitempty"`
 	// Directory is the inode number that the replica's state directory had when this record was saved. A
 	// different number later shows that the directory was copied.
@@ -65,9 +67,11 @@ func (l *live) head() restore.Head {
 	}
 }
 
-// recordHistory durably records which cluster and epoch the replica follows, taking them from the head
-// argument. Set switched if the replica is new or has moved to an unrelated history, such as another cluster's.
-// Unless switched is set, the recorded epoch never decreases. Most calls change nothing and write nothing.
+// recordHistory durably records that the replica follows the cluster and epoch of the given archive state. Most
+// calls change nothing and write nothing.
+//
+// The recorded epoch normally never decreases. To lift that rule, the caller passes true when the replica is
+// new or has moved to an unrelated archive, such as another cluster's.
 func (l *live) recordHistory(head restore.Head, switched bool) error {
 	h, m := l.history, head.Manifest
 	if switched || m.Epoch >= h.Epoch {

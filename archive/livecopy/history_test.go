@@ -100,9 +100,9 @@ func promote(t *testing.T, path string, places ...Place) (string, error) {
 	return log.String(), err
 }
 
-// A follower that is pointed at a new cluster's archive follows that archive, even though the archive's epoch
-// and TXID are lower than the replica's. Afterward, the follower does not return to the old cluster's archive,
-// even if the new one is unreachable.
+// A replica can be switched from one cluster's archive to a newer cluster's, even though the new archive has a
+// lower epoch and TXID. Afterward, the replica does not go back to the old archive, even if the new one is
+// unreachable.
 func TestFollowAfterTakeover(t *testing.T) {
 	old := newWorld(t, store.NewMemory(nil))
 	old.begin(3, 1)
@@ -267,8 +267,8 @@ func TestFollowStalledDownload(t *testing.T) {
 	follow(t, filepath.Join(t.TempDir(), "copy.db"), placeOf(stalling), placeOf(w.st)).waitForNewest(w)
 }
 
-// If the archive's directory becomes empty, as when its disk is unmounted, the follower reports an error and
-// stops advancing Status.Current. It recovers when the directory is back.
+// An archive directory can suddenly appear empty, as when its disk is unmounted. The replica's status must then
+// show an error and stop claiming that the replica is up to date. It must recover when the directory is back.
 func TestFollowUnmounted(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "archive")
 	st, err := dir.New(root, nil)

@@ -98,9 +98,9 @@ func startFollowerProcess(t *testing.T, path, archive string) *exec.Cmd {
 	return cmd
 }
 
-// A replica drops commits that the cluster has lost, even if it has no record of applying them. The follower
-// applies commits and is killed before it records its position. A failover then discards those commits, and the
-// follower restarts.
+// A replica must drop commits that the cluster has lost, even after a crash. The process that updates the
+// replica applies some commits, and is killed before it saves its position. A failover then discards those
+// commits. After a restart, they must be gone from the replica.
 func TestFollowKilledBeforeALoss(t *testing.T) {
 	archive := t.TempDir()
 	st, err := dir.New(archive, nil)

@@ -177,7 +177,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		}
 	}
 	if l.history.Version != 0 {
-		// Update the recorded inode number of the state directory, which changes if the directory was copied.
+		// Save the record so that it has the current inode number of the replica's state directory. That number
+		// changes when the directory is copied, and a stale number could later be mistaken for another copy.
 		if err := l.saveHistory(l.history); err != nil {
 			return err
 		}
@@ -293,9 +294,11 @@ func (l *live) replace(ctx context.Context, f *fetched, head restore.Head) error
 	return l.open(ctx)
 }
 
-// clear removes the replica and leaves a placeholder file at its path. It also invalidates the old file, so
-// that connections that still have it open get an error. It unlinks the file first, so that a crash cannot
-// leave the invalidated file at the path.
+// clear deletes the replica and reserves its path with an empty, read-only database.
+//
+// Applications may still have the deleted file open. clear zeroes its first page, so that they get an error
+// instead of stale data. It does so after the deletion, so that a crash cannot leave a corrupt file at the
+// path.
 func (l *live) clear(ctx context.Context) error {
 	old, err := os.Stat(l.path)
 	if err != nil {

@@ -17,15 +17,15 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	// unused is set if a slow poll succeeded while the poller was sleeping. The next call of poller.start then
-	// keeps that result instead of polling this destination again.
+	// unused is true if a slow poll delivered a result between two rounds of polling. The next round uses that
+	// fresh result instead of polling this store again.
 	unused bool
 	// suspect is set if the last poll of this destination failed or was overdue. poller.await then stops
 	// waiting for this destination as soon as another one has answered.
 	suspect bool
 
-	// why the last attempt to update the replica from this destination failed; nil if it succeeded or no longer
-	// matters
+	// readErr is the error from the last attempt to update the replica from this store. It is cleared when an
+	// update succeeds, or when the store has nothing that the replica needs.
 	readErr  error
 	retryAt  time.Time     // after a failed update, the next update from this destination waits until this time
 	stallMax time.Duration // how long a download may make no progress; see [Follower.download]
@@ -47,7 +47,8 @@ type finishedPoll struct {
 }
 
 func newPoller(places []Place, timeout time.Duration) *poller {
-	// The channel has room for every poll, so that a poll can finish after the poller is no longer used.
+	// The channel has one slot per store, so a polling goroutine can deliver its result and exit even if nobody
+	// is receiving.
 	p := &poller{timeout: timeout, finished: make(chan finishedPoll, len(places))}
 	for _, place := range places {
 		p.all = append(p.all, &destination{Place: place, stallMax: timeout})
@@ -55,9 +56,10 @@ func newPoller(places []Place, timeout time.Duration) *poller {
 	return p
 }
 
-// poll returns the newest database state in the archive destination d. If the local replica was built from a
-// Litestream backup, the fingerprints argument identifies that backup. poll then also checks that d still holds
-// the same backup, and not a reinitialized one.
+// poll asks the archive store d for the newest state of the database.
+//
+// A Litestream backup can be deleted and recreated with different data. To detect that, poll compares such a
+// backup with the fingerprints that the replica saved earlier.
 func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
 	a.began = time.Now()
 	if d.trail == nil {
@@ -82,9 +84,8 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 	return a
 }
 
-// start polls each archive destination in the background. It skips a destination whose previous poll is still
-// running. It also skips one whose previous poll ended the poller's sleep early, because that result is fresh
-// and has not been used yet.
+// start begins a round of polling, with one goroutine for each archive store. It skips a store whose previous
+// poll is still running, or has only just delivered a result that is not used yet.
 func (p *poller) start(ctx context.Context, replica restore.Head) {
 	for _, d := range p.all {
 		if d.polling.IsZero() && !d.unused {
@@ -168,8 +169,9 @@ func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(
 	}
 }
 
-// sleep waits for the given delay before the archive destinations are polled again. It returns early if a poll
-// that was still running shows that its destination has recovered or has a new state.
+// sleep pauses between two rounds of polling the archive. A slow poll from an earlier round may finish during
+// the pause. sleep returns early if that poll reports a new position, or shows that a failing store works
+// again.
 func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	for wake := time.After(delay); ; {
 		select {

@@ -38,8 +38,8 @@ func (f *Follower) advance(ctx context.Context, l *live, p *poller) (moved bool)
 		// time for the other destinations.
 		d.retryAt = time.Now().Add(time.Since(began))
 	}
-	// Stop reporting a failed update if the replica no longer needs anything from that destination. No further
-	// update would be attempted that could clear the error.
+	// Clear the download error of each store that has nothing the replica needs. Otherwise the error could be
+	// reported indefinitely, because only another download from that store would clear it.
 	for _, d := range p.all {
 		if r := d.answer.relate(l.head()); d.answer.ok() && (r == behind || r == same && l.matchesPosition()) &&
 			time.Now().After(d.retryAt) {
@@ -63,10 +63,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica's content does not match the checksum of its recorded position. After a crash, the file may
-	// simply contain later commits than were recorded. Applying the newer segments then makes content and
-	// position agree again. Download the entire database instead if there are no newer segments, or if the
-	// archive has no checksum to verify the result.
+	// The replica's content has the wrong checksum, so download the entire database. This is avoidable if the
+	// archive has newer commits and a checksum to verify them. A crash may merely have left the file ahead of
+	// its recorded position, and applying the newer commits fixes that.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -77,9 +76,11 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 	return err
 }
 
-// applyFrom downloads the changes after the given position from d and applies them to the replica. If that
-// position is zero, it downloads the entire database, and logs the why argument as the reason. The switching
-// argument is true if the replica moves to an unrelated history, such as another cluster's.
+// applyFrom downloads the changes after the given position from the archive store d, and applies them to the
+// replica.
+//
+// A zero position downloads the entire database; the caller can then pass an error to be logged as the reason.
+// The boolean must be true if the replica is moving to an unrelated archive, such as another cluster's.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)
@@ -87,7 +88,8 @@ func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at wa
 		return err
 	}
 	defer func() { err = errors.Join(err, got.close()) }()
-	// The destination may have changed since it was polled, so check what was actually downloaded.
+	// The archive may have changed between the poll and the download. Check that the downloaded state is not
+	// older than the replica.
 	head := restore.Head{Manifest: plan.Manifest(), Position: got.Position, Fingerprints: d.answer.head.Fingerprints}
 	if replica := l.head(); l.db != nil && !switching && !head.Is(replica.Position) && head.Compare(replica) < 0 {
 		return fmt.Errorf("%w: it can be restored only to %s, and the replica is at %s", ErrBehind, head.Position,
@@ -111,8 +113,9 @@ func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at wa
 	return l.recordHistory(head, switching)
 }
 
-// noteCommit records the commit time of the replica's position. That time comes from the primary's clock, which
-// may be ahead. It is therefore capped at the local time when the latest poll of d started.
+// noteCommit records the time of the replica's last commit. That timestamp comes from the primary, whose clock
+// may be ahead of this host's. So noteCommit records the start time of the latest poll instead if that is
+// earlier.
 func (f *Follower) noteCommit(at time.Time, d *destination) {
 	if f.committed = at; d.answer.began.Before(at) {
 		f.committed = d.answer.began

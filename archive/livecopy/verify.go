@@ -27,13 +27,13 @@ func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
 	return nil
 }
 
-// verify reads the entire replica and compares it with the checksum of its position. After a mismatch,
-// matchesPosition is false until an update has repaired the replica.
+// verify reads the entire replica and compares its checksum with the one recorded for its last transaction. A
+// mismatch is not an error, but leaves the replica marked for repair by the next update.
 func (l *live) verify(ctx context.Context) error {
 	l.stopCheckpoints()
 	defer l.startCheckpoints(ctx)
-	// Calling Touched resets the detection of modifications by other processes. That is safe here, because the
-	// scan below covers all modifications so far.
+	// Touched reports whether another process has modified the file since the previous call. Call it here only
+	// to reset that state, because the full scan that follows covers all modifications so far.
 	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
@@ -72,10 +72,17 @@ func (l *live) checkFile(ctx context.Context) error {
 	return l.verify(ctx)
 }
 
-// recognizeMoved decides whether the open file is still the replica that the state directory describes,
-// although its device or inode number has changed. If so, it returns the recorded position. It accepts the file
-// in three cases: the file kept its inode number through a remount, the state directory was copied too, or the
-// file has the recorded checksum. Otherwise, or if no position is recorded, it returns [ErrInTheWay].
+// recognizeMoved handles a database file whose device or inode number differs from the recorded one. The file
+// may be the same replica in a new location, or an unrelated database that must not be overwritten.
+//
+// The file is accepted as the replica if any of these holds:
+//   - Only the device number has changed, as after a remount.
+//   - The directory with the replica's metadata also has a new inode number, which suggests that both were
+//     copied together.
+//   - The file's content has the recorded checksum.
+//
+// recognizeMoved then returns the replica's recorded position. It returns [ErrInTheWay] if none of these holds,
+// or if no position is recorded.
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()
 	if at.IsZero() {

@@ -33,9 +33,8 @@ type Collector struct {
 	dir      string
 	pageSize uint32
 	commit   uint32 // Database size in pages after the last added transaction or file.
-	// minCommit is the smallest database size, in pages, after any of the added transactions or files. When the
-	// collected pages are merged with an older snapshot, the snapshot's pages above this number are ignored,
-	// because the database has truncated them.
+	// minCommit is the smallest size, in pages, that the database had during the changes being merged. The
+	// database has truncated any higher pages, so they must not be taken from an older snapshot.
 	minCommit uint32
 	steps     int
 
@@ -219,8 +218,8 @@ func (c *Collector) Build(ctx context.Context, h Header, base *Reader) (_ *File,
 	return w.finish()
 }
 
-// setBase checks that the snapshot with header h has the same page size as the collected pages. If nothing has
-// been added to the collector, it adopts the snapshot's page size and page count.
+// setBase prepares to apply c's pages on top of a snapshot, whose header is h. It fails if their page sizes
+// differ. If c is empty, c takes its page size and page count from the snapshot.
 func (c *Collector) setBase(h Header) error {
 	switch {
 	case c.steps == 0:

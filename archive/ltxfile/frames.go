@@ -74,11 +74,11 @@ func (f *Frames) Next() (uint32, error) {
 	return f.frame.no, nil
 }
 
-// Page decompresses the page that Next returned into dst, which must be one page long. It must be called for
-// every page, because the file checksum covers the uncompressed data.
+// Page decompresses the current page into dst, which must be one page long. Call it for every page that Next
+// finds, because the file checksum covers the uncompressed data.
 //
-// Page returns the page's checksum, as [pagesum.Page] computes it. The exception is page 1, for which the
-// caller must ignore the result and call pagesum.Page itself.
+// Page also returns the page's checksum. For page 1, the caller must use [pagesum.Page] instead, because that
+// page has a read-only flag that must not affect the checksum.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {

@@ -27,8 +27,9 @@ type Chunk struct {
 type Index struct {
 	Chunks []Chunk
 	Pages  uint32
-	sums   Sums // checksums of the end of the file, from just after the last page frame
-	file   walstream.Checksum
+	// sums holds the checksums of the part of the file that follows the last page.
+	sums Sums
+	file walstream.Checksum
 }
 
 // Verify computes the file checksum and compares it with the one in the file's trailer. It needs the header's
@@ -43,8 +44,8 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify computes the file checksum and compares it with the one in the file's trailer. The caller passes the
-// checksums of the header and all page frames. verify returns the checksums of the entire file.
+// verify checks an LTX file against the checksum in its trailer. The caller passes the [Sums] of everything up
+// to the end of the last page. verify extends them over the rest of the file and returns the result.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {

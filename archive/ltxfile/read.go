@@ -19,8 +19,8 @@ type Reader struct {
 	at     int64
 	prev   uint32
 	pages  uint32
-	// index is a running CRC-32C of index entries, which the reader reconstructs from the page frames that it
-	// reads. At the end of the file, it must equal the CRC of the entries that the file stores.
+	// index is used to verify the page index at the end of the file. For each page that it reads, the reader
+	// computes the expected index entry and adds it to this CRC-32C. The stored index must have the same CRC.
 	index uint32
 	entry []byte
 	err   error // first error from Next, including [io.EOF]

@@ -283,9 +283,9 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Readers must detect a file that is truncated at any length. They must also report an error for a flipped bit,
-// unless the altered data still decompresses to the same page. In that case, the CRC of the stored bytes must
-// change.
+// Every truncation of a file and every flipped bit must be detectable. Reading a truncated file must fail. A
+// flipped bit must either make the read fail or change the CRC of the file's raw bytes. The CRC is needed
+// because altered data can still decompress to the same page.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{

@@ -18,13 +18,14 @@ var (
 // Sums holds the checksums of a section of an LTX file. [Sums.Then] combines the Sums of adjacent sections. The
 // zero value represents an empty section. Sums values are comparable.
 type Sums struct {
-	content       uint64 // CRC-64/ISO of the section with its pages uncompressed, as in the LTX file checksum
+	// content is the CRC-64/ISO of the data with its pages uncompressed, as in the LTX file checksum.
+	content       uint64
 	contentLength int64
 	raw           uint32 // CRC-32C of the bytes as they are stored, with the pages compressed
 	rawLength     int64
 }
 
-// Raw returns the CRC-32C of the section's stored bytes.
+// Raw returns the CRC-32C of the data as it is stored in the file, without decompressing the pages.
 func (s Sums) Raw() uint32 { return s.raw }
 
 // Then returns the checksums of two adjacent sections combined. The receiver describes the first section, and
@@ -106,9 +107,9 @@ func newShifter(f field, n int64) *shifter {
 	for i := range s {
 		for bit := range 8 {
 			product := f.mul(1<<(8*i+bit), factor)
-			// Fill in the lookup table s[i] for the byte values whose highest set bit is 1<<bit. Multiplication
-			// distributes over XOR, so each result is the product for that bit XOR the table entry for the
-			// remaining bits.
+			// Table s[i] maps each value of byte i of a CRC to that value multiplied by factor. Build it one
+			// bit at a time. Multiplication distributes over XOR, so the entry for 0b101, for example, is the
+			// entry for 0b100 XOR the entry for 0b001.
 			for b := range 1 << bit {
 				s[i][1<<bit|b] = product ^ s[i][b]
 			}

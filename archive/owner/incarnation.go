@@ -16,10 +16,11 @@ import (
 // ran "lsnode recover" on one node while other nodes survived, which leaves two separate clusters.
 var ErrOutlived = errors.New("another instance of this cluster owns the archive")
 
-// Expect holds optional inputs to [ClaimForEpoch]: what the calling primary knows about the archive and about
-// its own cluster. The zero value is valid.
+// Expect holds the optional settings for a primary's check that its cluster owns the archive; see
+// [ClaimForEpoch]. The zero value is valid.
 type Expect struct {
-	// There means that the archive is known to have had an owner, so a missing cluster.json is an error.
+	// There should be set if the caller knows that a cluster has used this archive before. A missing
+	// cluster.json file is then an error, instead of a sign that the archive is free to claim.
 	There bool
 	// Fresh is the age after which cluster.json is rewritten even if nothing has changed, because a store's
 	// lifecycle rules may delete old objects. Zero disables these rewrites.
@@ -30,16 +31,16 @@ type Expect struct {
 }
 
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
-// it with its current epoch before it writes to the archive.
+// it before it writes to the archive, and passes both its cluster's first epoch and its current epoch.
 //
-// The began argument is the oldest epoch in the cluster's history. A cluster that is bootstrapped from the
-// archive records a minimum epoch in cluster.json ([Owner.Floor]). A caller whose history starts below that
-// minimum has been replaced by that newer cluster. The current epoch cannot serve for this test, because a
-// recovery from quorum loss may have raised it above the minimum.
+// The first epoch reveals whether the cluster has been replaced. A replacement is bootstrapped from the
+// archive, keeps the cluster ID, and records a minimum epoch in cluster.json ([Owner.Floor]). A cluster that
+// started below that minimum is the old one. Its current epoch would not show this, because a recovery from
+// quorum loss can raise the epoch past the minimum.
 //
 // ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
-// bootstraps from the archive. It also records each new epoch. That write makes a concurrent bootstrap
-// ([Owner.Renew]) fail if the bootstrap has read the previous cluster.json.
+// bootstraps from the archive. It also records each new epoch. That write makes a concurrent bootstrap fail if
+// the bootstrap has read the previous cluster.json; see [Owner.Renew].
 //
 // In addition to the errors of Claim, ClaimForEpoch can return these:
 //   - [ErrOutlived], if another cluster with the same ID has taken over the archive.
@@ -80,12 +81,13 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 	return err
 }
 
-// Check verifies that the given cluster owns the archive. It returns a [*ForeignError] if cluster.json names
-// another cluster or matches none of the keys.
+// Check verifies that the given cluster owns the archive. The caller identifies itself with its cluster ID and
+// with keys derived from its secret tokens. Check returns a [*ForeignError] unless the ID and one of the keys
+// match cluster.json.
 //
-// The error wraps [ErrOutlived] if a newer cluster with the same ID has been bootstrapped from the archive. To
-// detect that, Check needs the first epoch of the caller's cluster, in the began argument. Zero skips this
-// test.
+// A cluster can be replaced by a new one that is restored from the archive and has the same ID. The old cluster
+// then gets an error that wraps [ErrOutlived]. Check tells the two apart by the epoch in which the caller's
+// cluster began. Pass zero for that epoch to skip this test.
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not yet recorded its address"
@@ -104,12 +106,12 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 // cluster.json. The result is at least 1, because a new cluster may be using epoch 1 before recording it.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew transfers the archive to a cluster that is being bootstrapped from it. It records in cluster.json that
-// the new cluster uses only epochs above the floor argument, which locks out the old cluster.
+// Renew hands the archive over to a new cluster that is being restored from it. It records floor in
+// cluster.json as a lower bound for the new cluster's epochs. The old cluster started below that bound, and so
+// can no longer write to the archive.
 //
-// Renew fails if cluster.json has changed since the caller read it. It also fails unless the new floor is
-// higher than the recorded one. Otherwise two clusters that were bootstrapped from the same archive could use
-// the same epochs.
+// Two clusters that are restored from one archive must not use the same epochs. Renew therefore fails if
+// cluster.json has changed since the caller read it, or if floor is not above the previous bound.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",
@@ -117,16 +119,17 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 			o.Floor)
 	}
 	next := o
-	// Record the new cluster's minimum epoch, and clear the old cluster's member list. The new cluster's
-	// primary records its own members later.
+	// The archive passes to a newly restored cluster. Record the lower bound for its epochs, and forget the
+	// previous cluster's nodes. The new primary records its own nodes later.
 	next.Floor, next.Members = floor, nil
 	next.Recovered, next.RecoveredAt, next.Refused = 0, time.Time{}, 0
 	return write(ctx, s, o, next)
 }
 
-// Raise raises the minimum epoch in cluster.json ([Owner.Floor]) to at least the given value, and leaves the
-// members unchanged. Bootstrapping a cluster from its archive sets that minimum to lock out the old nodes.
-// Raise sets it later in an archive destination that the bootstrap could not update.
+// Raise sets the minimum epoch in cluster.json to the given value, unless it is already higher.
+//
+// When a cluster is restored from its archive, this minimum locks out the nodes from before the restore. Use
+// Raise to update a copy of the archive that was unreachable at that time.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

@@ -114,8 +114,9 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		// The surviving nodes own the archive, but their epoch (7) is below the one that the recovered node has
-		// used. Every attempt to claim the archive in epoch 7 must tell them to move to a higher epoch.
+		// The original cluster keeps the archive, but it is still in epoch 7. The node that was split off has
+		// already used a much higher epoch there. Each attempt to write in epoch 7 must be told to move past
+		// that epoch.
 		for range 2 {
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
@@ -131,12 +132,12 @@ func TestOneOfTwoParts(t *testing.T) {
 	}
 }
 
-// If an operator runs "lsnode recover" on two nodes of one cluster, each becomes a separate cluster. After both
-// have claimed the archive a few times, exactly one of them may write to it.
+// If an operator runs "lsnode recover" on two nodes of one cluster, each becomes a separate cluster, and both
+// try to use the archive. The right to write may change hands at first, but must settle on exactly one of them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	// The two nodes are recovered an hour apart. Test both cases: the first node is running as a primary at the
-	// time of the second recovery (lived is true), or it is not.
+	// An operator runs "lsnode recover" on one node, and an hour later on a second node. If lived is true, the
+	// first node is still working as a primary at that point.
 	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
@@ -147,9 +148,9 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					// A BeyondError means that this node owns the archive but must first move past an epoch
-					// that the other node has used. Raise the epoch, as a real node would, and count this node
-					// as the archive's owner.
+					// Two nodes compete for the archive. A BeyondError means that this node has won, but its
+					// epoch must first exceed its rival's. Raise the epoch as a real node would, and count the
+					// attempt as a success.
 					if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 						epochs[i] = beyond.Epoch + 1
 						err = nil

@@ -65,12 +65,13 @@ type Owner struct {
 	// records its epoch here before it archives commits.
 	Epoch uint64
 	// These fields record uses of "lsnode recover", which restarts one node as a cluster of its own after
-	// quorum loss. If other nodes have survived, two clusters then compete for the archive. Zero means that
-	// there was no such recovery.
+	// quorum loss. If other nodes have survived, two clusters then compete for the archive.
 	//
-	// Recovered and RecoveredAt are the epoch and time of the last recovery of the cluster that now owns the
-	// archive. Refused is the recovery epoch of a node that may not use the archive, because the rest of its
-	// cluster kept running without it.
+	// Recovered and RecoveredAt are the epoch and time of the owning cluster's last recovery, or zero if it had
+	// none.
+	//
+	// If the other nodes were still working, they keep the archive and the restarted node is locked out.
+	// Refused is the epoch with which that node restarted, or zero if no node is locked out.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -90,10 +91,12 @@ type Member struct {
 
 // file is the JSON form of cluster.json.
 type file struct {
-	Version int      `json:"version"`
-	Cluster string   `json:"cluster"`
-	Proof   string   `json:"proof"`
-	Also    string   `json:"also,omitempty"` // ownership HMAC for the old token while the cluster's token is being rotated
+	Version int    `json:"version"`
+	Cluster string `json:"cluster"`
+	Proof   string `json:"proof"`
+	// Also is a second proof that the cluster knows its secret token. It is set during a token rotation, so
+	// that the old token is still accepted.
+	Also    string   `json:"also,omitempty"`
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
 	Epoch   uint64   `json:"epoch,omitempty"`
@@ -214,22 +217,22 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share starts rotating the cluster's token in the archive. It durably stores HMACs for both the old key and
-// the new key in cluster.json, so that either token proves ownership. It does nothing if the archive has no
-// owner. It also does nothing if the new key already matches, so that a late call cannot make the old token
-// valid again.
+// Share is the first step in rotating the cluster's secret token. It durably updates cluster.json so that the
+// archive accepts both the old token and the new one. The caller passes a key derived from each.
 //
-// Before each write, Share makes two checks. It calls the given callback and aborts if the callback returns an
-// error. It also passes the cluster's first epoch (the began argument) to [Owner.Check], and fails with
-// [ErrOutlived] if a newer cluster has been bootstrapped from the archive.
+// Share does nothing if no cluster has claimed the archive, or if the new token is already accepted. Repeating
+// the call after a finished rotation therefore cannot bring back the old token.
+//
+// Before each write, Share verifies with [Owner.Check] that the archive still belongs to the caller's cluster.
+// It also runs the callback, which can abort the write by returning an error.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire completes the rotation of the cluster's token in the archive. It durably stores only the new key's
-// HMAC in cluster.json, so that the old token no longer proves ownership. It does nothing if the archive has no
-// owner. The arguments are the same as for [Share].
+// Retire is the last step in rotating the cluster's secret token. It durably updates cluster.json so that the
+// archive accepts only the new token. It does nothing if no cluster has claimed the archive. The arguments are
+// the same as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -240,12 +243,15 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs performs one step of a token rotation. cluster.json proves ownership with HMACs of the cluster
-// ID, and replaceProofs replaces them with HMACs for the given keys, by compare-and-swap. It does nothing if
-// the archive has no owner, or if the done callback reports that the step is already complete.
+// replaceProofs changes which of the cluster's secret tokens the archive accepts. cluster.json holds an HMAC
+// for each accepted token, and replaceProofs replaces them with HMACs made from the given keys. It uses
+// compare-and-swap.
 //
-// The caller must own the archive: an existing HMAC must match one of the new keys, or one of the extra keys in
-// the last argument.
+// The caller must hold a key that the archive already accepts. If that key is being retired, pass it as the
+// last argument.
+//
+// Nothing is written if no cluster has claimed the archive, or if done returns true for the current
+// cluster.json.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error

@@ -8,12 +8,14 @@ import (
 // Recovery describes the cluster's last recovery from quorum loss, in which an operator restarted a single
 // node as the whole cluster. The zero value means that this never happened.
 type Recovery struct {
-	Epoch uint64 // the epoch with which the recovered node started
+	// Epoch is the epoch in which "lsnode recover" restarted the cluster from a single node.
+	Epoch uint64
 	At    time.Time
 	// Lived reports whether the caller's cluster has had a primary from the given time until now, apart from
-	// short interruptions. It decides who owns the archive if an operator ran "lsnode recover" on one node at
-	// that time, which made the node a separate cluster. If the caller's cluster was working then, the recovery
-	// was a mistake, and the caller keeps the archive. Lived is nil if the caller cannot tell.
+	// short interruptions. It is nil if the caller cannot tell.
+	//
+	// An operator might run "lsnode recover" on one node although the other nodes are still working. That
+	// splits the cluster in two. Lived detects the mistake, so that the working nodes keep the archive.
 	Lived func(time.Time) bool
 	// Joined reports whether all the named nodes are members of the caller's cluster and joined it at or after
 	// the given time. Joined is nil if the caller cannot tell.
@@ -39,8 +41,9 @@ func (e *BeyondError) Error() string {
 // operator ran "lsnode recover" on one node while other nodes survived. The arguments are the caller's last
 // recovery and its current epoch.
 //
-// Normally, the cluster whose last recovery has the higher epoch wins. However, a cluster keeps the archive if
-// it has had a primary ever since the other cluster's recovery.
+// Normally the recovered node wins. If both sides were recovered, the higher recovery epoch wins. But the other
+// side may have been working all along, with a primary. In that case the recovery was a mistake, and the
+// working side keeps the archive.
 //
 // The error wraps [ErrOutlived] if the caller loses. If the error is nil or a [*BeyondError], the returned
 // Owner is the content to store in cluster.json.
@@ -49,9 +52,9 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// The caller's cluster was created by "lsnode recover", and was locked out of the archive because the
-		// remaining nodes kept running. Those nodes have since joined the caller's cluster. The caller may
-		// therefore write, once its epoch is higher than the last one that they used.
+		// An operator split this node off with "lsnode recover", but the other nodes kept running and kept the
+		// archive. They have since joined this node, so there is only one cluster again. It may write to the
+		// archive once its epoch is above theirs.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -81,11 +84,10 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 // "lsnode recover". That command restarts the node as a separate cluster, which records the recovery in
 // cluster.json. The arguments are the caller's own last recovery and its current epoch.
 //
-// The caller loses the archive if cluster.json records a recovery with a higher epoch than the caller's own.
-// There are two exceptions:
-//   - The caller's cluster has had a primary ever since that recovery.
-//   - The recovered cluster has been merged into the caller's: all its nodes have joined, and the caller has
-//     reached the epoch in cluster.json.
+// The caller loses if the recorded recovery has a higher epoch than its own, except in two cases:
+//   - The recovery was unnecessary: the caller's cluster was working at the time and has kept working.
+//   - The split is over: all nodes of the separate cluster have joined the caller's cluster. The caller's epoch
+//     must also be at least as high as the last one that they used.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -93,8 +95,9 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// joined reports whether all nodes listed in cluster.json have joined the caller's cluster at or after the
-// given time. It returns false if the list is empty or the r.Joined callback is nil.
+// joined reports whether the cluster that last owned the archive has merged into the caller's cluster. Every
+// node in o.Members must have joined at or after the given time. The result is false if there are no members or
+// the caller cannot tell.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {

@@ -103,7 +103,8 @@ func (p Policy) Validate() error {
 	return errors.Join(errs...)
 }
 
-// SweepEvery returns the usual minimum interval between searches for expired objects.
+// SweepEvery returns how long the archiver waits between routine searches for expired objects, at a minimum. A
+// compaction can trigger an earlier search.
 func (p Policy) SweepEvery() time.Duration {
 	least := p.Retention
 	for _, d := range p.Detail {
@@ -112,16 +113,17 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp makes the archiver catch up on a backlog even if uploads are slow. For each second that the previous
-// upload took, the next segment may hold this many seconds' worth of commits.
+// catchUp makes segments larger when uploads are slow, so that the archiver can work off a backlog. For
+// example, if one upload takes 2 seconds, the next segment may cover 60 seconds of commits.
 const catchUp = 30
 
 // Span returns the time span of commits to put into one segment when the archiver uploads a backlog. The first
 // argument is the age of those commits, and the second is how long the previous upload took.
 //
-// The span is at least the Segment interval. It grows if uploads are slow, so that the archive catches up. It
-// also grows for commits so old that the policy no longer retains fine-grained segments for them. The span is
-// then at least the compaction interval of the level that is still retained.
+// The span is at least the Segment interval. It grows if uploads are slow, so that the archive catches up.
+//
+// It also grows for old commits, because the policy keeps only larger segments for them anyway. By default, for
+// example, commits older than a day go into segments of at least 30 seconds.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {

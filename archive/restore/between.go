@@ -12,13 +12,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkExact returns an error wrapping [ErrBetween] if the archive cannot restore the target t exactly. txid is
-// the target transaction or, for a target time, the newest restore point at or before that time. A restore
-// point is a transaction at which an archived object ends.
+// checkExact returns an error wrapping [ErrBetween] if the archive cannot be restored exactly to the target t.
+// A restore can stop only where an archived object ends.
 //
-// A target transaction must be a restore point. A target time is rejected only if it falls in a gap of the
-// archive, or if the next restore point is dated in the future. If the archive has no snapshot early enough,
-// checkExact returns nil and leaves the error to MakePlan.
+// If t names a transaction, txid is that transaction, and an object must end there.
+//
+// If t names a time, txid is the last place to stop at or before that time. The time is rejected if the commits
+// that follow txid are missing. It is also rejected if their timestamp is in the future, because they may
+// really have been made before the target.
+//
+// If the archive has no snapshot early enough, checkExact returns nil and leaves the error to MakePlan.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
 	before := chain.newest(txid)
 	if before == 0 || txid == math.MaxUint64 || t.TXID == before {
@@ -62,9 +65,9 @@ func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (t
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const maxClockSkew = time.Minute
 
-// nextIsFutureDated finds the first transaction after the given one to which the database can be restored. It
-// reports whether that transaction's commit time is more than maxClockSkew in the future. If so, the primary's
-// clock was wrong, and the real commit time is unknown.
+// nextIsFutureDated looks at the next point after boundary at which a restore can stop. It reports whether the
+// commit time there is more than maxClockSkew in the future. If so, the primary's clock was wrong, and the real
+// commit time is unknown.
 func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {
@@ -104,9 +107,8 @@ func (c Chain) nearestRestorable(from walstream.TXID, direction int) walstream.T
 	return points[i]
 }
 
-// restorePoints returns, in ascending order, the TXIDs to which the database can be restored exactly. Such a
-// TXID is the end of an object that either holds the entire database or continues from the previous restore
-// point without a gap.
+// restorePoints returns the TXIDs at which a restore can stop, in ascending order. These are the TXIDs at which
+// archived objects end. After a gap in the archive, none qualifies until the next full copy of the database.
 func (c Chain) restorePoints() (points []walstream.TXID) {
 	steps := c.stepsUntil(math.MaxUint64)
 	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(a.Max, b.Max) })

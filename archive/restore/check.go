@@ -19,10 +19,11 @@ import (
 
 // Checked is the result of [Source.Check].
 type Checked struct {
-	Database string    `json:"database"`
-	Objects  int       `json:"objects"` // number of objects checked
-	Bytes    int64     `json:"bytes"`
-	Problems []Problem `json:"problems"` // problems that affect restores come first
+	Database string `json:"database"`
+	Objects  int    `json:"objects"` // number of objects checked
+	Bytes    int64  `json:"bytes"`
+	// Problems lists what the check found. Any problem that can break a restore is listed before the others.
+	Problems []Problem `json:"problems"`
 	Strays   []string  `json:"strays,omitempty"`
 }
 
@@ -116,9 +117,9 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 // checkCompleteness records a problem for each folder or object that is missing from the archive, based on the
 // given listing.
 //
-// An object can disappear during a check because it has expired and been deleted, which is not a problem. So if
-// an object was not found when Check tried to read it, the caller must pass a fresh listing. The object is
-// reported only if that listing still shows it.
+// An object may have been listed at the start of the check, but not found when it was read. The caller must
+// then pass a fresh listing. If the object is no longer listed, it presumably expired and was deleted. If the
+// store still lists an object that it cannot deliver, that is a problem.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)

@@ -1,9 +1,9 @@
 // Package restore rebuilds databases from an lsnode archive or from a Litestream v0.5 replica.
 //
-//	Source: folders, newest first ─▶ Plan (pure) ─▶ Write, File ─▶ database
-//	        manifest, LIST           base, then     parallel GETs
-//	                                 the fewest segments
-//	        ─▶ List, Check: reports for operators
+// A restore has three steps. A [Source] reads the archive's manifests and lists its objects. A [Plan] then
+// selects a base and the fewest segments that lead to the target. Finally, the selected objects are downloaded
+// in parallel and written to the database file. [Source.List] and [Source.Check] report on an archive for
+// operators.
 //
 // An archive has one folder for each epoch of a database. A folder's objects are snapshots and segments, which
 // hold the pages changed by a range of transactions. A base is an object that holds the entire database. A
@@ -14,12 +14,9 @@
 // suitable snapshot. It ignores a parent's objects that end after the branch point, such as late uploads by a
 // deposed primary.
 //
-// A plan lists the objects to download. It is executed from its newest object back to its base, and each page
-// is taken from the first object that has it. Every page is therefore written once, at its offset, by one of
-// the parallel workers. This needs two bits of memory per page and about 3 MiB per worker.
-//
-//	objects, newest first ─▶ prefetch ─▶ select pages ─▶ chunks ─▶ workers: GET, check,
-//	                                     (one goroutine)           uncompress, write
+// A plan is executed from its newest object back to its base, and each page is taken from the first object that
+// has it. One goroutine selects the pages. Parallel workers download, check and decompress them in chunks.
+// Every page is written once, at its offset. This needs two bits of memory per page and about 3 MiB per worker.
 //
 // Invariants:
 //   - Every object of a plan is read in full, even if none of its pages is needed, and must match its embedded

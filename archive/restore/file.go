@@ -155,8 +155,8 @@ func createTemp(path string) (*os.File, error) {
 	}
 }
 
-// removeLeftovers removes the temporary files that killed restores to path left behind. It removes nothing if
-// file locks are not supported.
+// removeLeftovers cleans up after earlier restores to path. A restore that is killed leaves its temporary file
+// behind, and removeLeftovers deletes such files. It deletes nothing if file locks are not supported.
 func removeLeftovers(path string) error {
 	dir := filepath.Dir(path)
 	entries, err := os.ReadDir(dir)

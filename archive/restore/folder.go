@@ -117,8 +117,8 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// stepsUntil returns the segments and snapshots that end at or before target. It omits an older epoch's objects
-// that end after the TXID from which a newer epoch continues the history.
+// stepsUntil returns the segments and snapshots that end at or before target. It omits objects that extend past
+// the point where a later epoch branched off.
 func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {
@@ -132,8 +132,8 @@ func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	return steps
 }
 
-// newest returns the highest TXID at or before target at which a segment or snapshot ends, or 0 if there is
-// none. It ignores an older epoch's objects that end after the TXID from which a newer epoch continues.
+// newest returns the highest TXID, up to target, at which a segment or snapshot ends. It returns 0 if there is
+// none. It ignores objects that extend past the point where a later epoch branched off.
 func (c Chain) newest(target walstream.TXID) (boundary walstream.TXID) {
 	for i, f := range c {
 		limit := min(target, c.limit(i))
@@ -157,9 +157,9 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices reports whether the epochs in c are enough for a restore to target, so that no older epoch must be
-// listed. They are enough if the oldest of them does not continue an earlier epoch. Otherwise c needs a
-// snapshot at or before target that includes the last transaction inherited from that earlier epoch.
+// suffices reports whether a restore to target can do without any epochs older than those already listed in c.
+// That is true if no older epoch is linked. It is also true if c has a usable snapshot that includes everything
+// from the older epochs.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -169,9 +169,9 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment returns a [Hole] error that reports the given range of transactions as missing from the
-// archive. If the range spans several epochs, the message names the whole range, but the error's Min and Max
-// fields cover only the oldest epoch's part.
+// missingSegment returns a [Hole] error that reports transactions first to last as missing from the archive. A
+// Hole refers to a single epoch. If the range spans several, the Hole identifies only the part in the oldest
+// epoch, although its message gives the whole range.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

@@ -22,9 +22,9 @@ type Head struct {
 	// none. Its epoch is zero in a Litestream replica.
 	Position walstream.Position
 	Time     time.Time // commit time at Position; zero if the archive has no metadata for it, as in a Litestream replica
-	// Fingerprints identify the history of a Litestream replica, which records neither a cluster nor database
-	// checksums. The first fingerprint describes the replica's last object. The second, if present, describes
-	// its newest snapshot.
+	// Fingerprints are set only for a Litestream backup. Such a backup has no cluster ID and no database
+	// checksums, so it is recognized by its files instead. The first fingerprint describes its last file. The
+	// second, if present, describes its newest snapshot.
 	Fingerprints []Fingerprint
 }
 
@@ -54,11 +54,13 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// Abandons reports whether h has discarded the last commit of the other head. That is the case if h has a later
-// epoch, and that epoch started without the commit. Both heads must come from the same cluster.
+// Abandons compares two archived states of a database, and reports whether the last commit in other was lost in
+// a failover. That is the case if h has a later epoch that started without the commit. Both states must come
+// from the same cluster.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	// If the other head's checksum is unknown, assume that it matches, so that only the epoch and TXID decide.
+	// Some archives record no database checksum. A missing checksum must not count as a mismatch, so substitute
+	// the one that it is about to be compared with.
 	if p.Checksum == 0 {
 		p.Checksum = h.Manifest.Start.Checksum
 	}
@@ -83,10 +85,11 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// head converts p to a [Head], which ranks p against the restore points of other archive destinations. If
-// target names a TXID or a time, the result omits the epoch's manifest, so only positions are compared. A
-// commit that a later epoch discarded then ranks no lower, because the database did hold that commit in the
-// past.
+// head converts p to a [Head], so that it can be ranked against what other archive stores can restore.
+//
+// When restoring the latest state, a commit that was lost in a failover must rank lower. The ranking detects
+// such commits from the manifest. When restoring to a given TXID or time, a lost commit is a valid result, so
+// head leaves the manifest out.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -100,8 +103,8 @@ type Fingerprint struct {
 	Level layout.Level   `json:"level"`
 	Min   walstream.TXID `json:"min"`
 	Max   walstream.TXID `json:"max"`
-	// Directory is true if the object's key names its level as in a local directory ("ltx/0/"), and false if it
-	// does so as on S3 ("0000/"). See [layout.Folder].
+	// Directory says which form the object's key has. It is true for file system paths such as "ltx/0/", and
+	// false for S3 keys such as "0000/". See [layout.Folder].
 	Directory bool   `json:"directory"`
 	Size      int64  `json:"size"`
 	Trailer   string `json:"trailer"` // the LTX trailer in hex; it includes the object's checksum
@@ -120,9 +123,11 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// Continues reports whether a Litestream replica still holds the same history as when the fingerprints were
-// taken by [Trail.Head]. It finds the first fingerprinted object that still exists and checks that it is
-// unchanged. If retention has deleted them all, the result is false.
+// Continues reports whether a Litestream backup is still the one that [Trail.Head] saw earlier, and has not
+// been recreated. Each fingerprint describes one file that the backup had then.
+//
+// Continues skips files that have since been deleted, and checks that the first remaining file is unchanged. If
+// none remains, the result is false.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

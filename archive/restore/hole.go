@@ -10,10 +10,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Hole is an error that identifies a missing or damaged part of an archive. Its Step is one of:
-//   - an object
-//   - a folder's manifest, if the segment is zero
-//   - a range of missing transactions, expressed as the segment that would hold them
+// Hole is an error that identifies a missing or damaged part of an archive. The embedded Step locates that
+// part:
+//   - For an object, Step identifies the object.
+//   - For a manifest, Step names only the folder.
+//   - For a range of missing transactions, Step describes an object that would hold them.
 type Hole struct {
 	Step
 	Err error // wraps [ErrMissing] or [ErrDamaged]
@@ -31,8 +32,9 @@ func (h *Hole) Gone() bool { return errors.Is(h.Err, ErrMissing) }
 // IsManifest reports whether the missing or damaged object is an epoch's manifest (epoch.json).
 func (h *Hole) IsManifest() bool { return h.Max == 0 }
 
-// objectError adds the object's key to err and classifies it as [ErrDamaged], [ErrMissing] or
-// [ErrReadFailed]. For the first two, the result is a [*Hole].
+// objectError wraps an error from reading an archived object, and adds the object's key. The result matches
+// [ErrDamaged], [ErrMissing] or [ErrReadFailed]. For a damaged or missing object, the result is a [*Hole],
+// which tells the caller what to repair.
 func objectError(step Step, err error) error {
 	for _, damage := range []error{ltxfile.ErrTruncated, ltxfile.ErrCorrupt, ltxfile.ErrNotLTX, ltxfile.ErrVersion,
 		layout.ErrManifest, store.ErrChanged, store.ErrDamaged} {

@@ -9,15 +9,17 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Inexact describes a restore to a time that may lack commits made before that time. A segment records only
-// the time of its last commit, and can be applied only as a whole. So if the segment after the restore
-// point holds several commits, any but the last may have preceded the requested time.
+// Inexact warns that a point-in-time restore may have stopped too early. Commits are archived in segments,
+// which can be applied only as a whole and record only the time of their last commit. So the first segment that
+// was left out may contain commits from before the requested time.
 type Inexact struct {
 	Requested time.Time
 	TXID      walstream.TXID // the restore point that is used
 	Time      time.Time      // commit time of TXID; zero if it could not be read
-	Next      walstream.TXID // the next restore point; 0 if a gap makes all later ones unusable
-	NextTime  time.Time      // commit time of Next; zero if it could not be read
+	// Next is the first transaction after TXID at which a restore can stop. It is 0 if there is none because of
+	// a gap in the archive.
+	Next     walstream.TXID
+	NextTime time.Time // commit time of Next; zero if it could not be read
 }
 
 // String names the requested time and the restore points on both sides of it.
@@ -45,8 +47,8 @@ func (p *Plan) RequireExact() error {
 	return fmt.Errorf("%w: %s; select one with --txid, or omit --exact", ErrBetween, p.Inexact)
 }
 
-// inexact returns nil if the plan p is known to include every archived commit up to the time t. Otherwise it
-// returns the restore points on both sides of t.
+// inexact describes how a restore with plan p may fall short of the requested time t. It returns nil if p is
+// known to include every archived commit up to t.
 func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
 	if p.TXID == p.chain.newest(math.MaxUint64) {
 		return nil
@@ -55,7 +57,7 @@ func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
 	if x.Next == p.TXID+1 {
 		return nil
 	}
-	// The times only improve the warning, so failing to read them must not fail the restore.
+	// The commit times are only extra detail for the user, so ignore errors in reading them.
 	x.Time, _ = s.timeAt(ctx, p.chain, x.TXID)
 	if x.Next != 0 {
 		x.NextTime, _ = s.timeAt(ctx, p.chain, x.Next)

@@ -41,8 +41,8 @@ type ListedEpoch struct {
 	// OnChain means that a default restore may use this epoch. It is the newest epoch, or an earlier one whose
 	// history the newest epoch continues.
 	OnChain bool `json:"on_chain"`
-	// Beyond counts the objects that a default restore ignores because they end after the TXID from which a
-	// later epoch continues. It is 0 unless OnChain is set.
+	// Beyond counts this epoch's objects that extend past the point where a later epoch branched off. A default
+	// restore ignores them. Beyond is 0 for an epoch that such a restore does not use at all.
 	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
 	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot
@@ -94,8 +94,8 @@ func (s *Source) List(ctx context.Context) (*Listing, error) {
 	return l, nil
 }
 
-// add adds an epoch's folder to the listing. If onChain is set, a default restore may use the folder, and its
-// objects that end after limit are counted in ListedEpoch.Beyond.
+// add appends a summary of one epoch's folder to the listing. onChain says whether the epoch is part of the
+// database's current history. If so, limit is the last TXID that a restore may read from the folder.
 func (l *Listing) add(ctx context.Context, s *Source, f *Folder, onChain bool, limit walstream.TXID) error {
 	m := f.Manifest
 	e := ListedEpoch{Epoch: m.Epoch, Node: m.Node, NodeName: f.NodeName, Created: m.Created, Parent: m.Parent,

@@ -42,16 +42,19 @@ type Search struct {
 	OnTimeout func(url string)
 }
 
-// Newest calls [Search.Newest] with the given timeout.
+// Newest searches several archive stores for the named database, and returns the newest state that can be
+// restored for target. Once one store has a match, the others get the given timeout to respond. See
+// [Search.Newest] for details.
 func Newest(ctx context.Context, places []Place, name string, target Target,
 	timeout time.Duration) (best *Point, rest []error, err error) {
 	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
 }
 
-// Newest calls [Find] on each archive destination and returns the newest restore point according to
-// [Head.Compare]. On a tie, the destination listed first wins. The rest result holds the errors of the
-// destinations that failed or timed out. If no destination has a restore point, their errors are returned in
-// err instead.
+// Newest searches several archive stores for the named database, and returns the newest state that can be
+// restored for target. States are ranked by [Head.Compare]. On a tie, the store listed first wins.
+//
+// If some stores fail or time out, their errors are returned in the slice. If all of them do, their errors are
+// returned in err instead.
 func (s Search) Newest(ctx context.Context, places []Place, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {

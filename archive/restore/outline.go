@@ -12,14 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the number of objects from which an epoch's folder counts as large. When PlanNewest plans
-// again, it lists only the objects of a large folder that it is likely to need. A smaller folder takes only one
-// or two requests to list in full.
+// outlineAbove is the threshold for listing only part of an epoch's folder when a restore plan is updated. A
+// folder with fewer objects is listed in full, which takes only one or two requests.
 const outlineAbove = 2000
 
-// segmentLevels returns the compaction levels to list in f, highest first. It always includes the levels of the
-// default policy, 0 to 3. It includes a higher level if f has segments there, or if the second argument, saved
-// from the previous restore plan, has that level.
+// segmentLevels returns the compaction levels to list in f, highest first. Levels 0 to 3, which the default
+// policy uses, are always included. A higher level is included if f has segments there, or if the level was
+// listed last time.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -37,21 +36,24 @@ type Outline struct {
 	folders []folderOutline // newest first
 }
 
-// folderOutline records which objects in one epoch's folder must be listed to compute the next restore plan, so
-// that a full listing can be avoided.
+// folderOutline remembers where the objects needed for a restore begin in one epoch's folder. The next listing
+// of the folder can then skip the older objects.
 type folderOutline struct {
 	epoch walstream.Epoch
 	// count estimates the number of objects in the epoch's folder. A partial listing can raise the estimate but
 	// never lowers it.
 	count int
-	from  map[layout.Level]walstream.TXID // for each level, the TXID from which to list
-	// extra holds segments that the previous restore plan used, but that may start before the TXID at which the
-	// listing of their level begins. The listing would skip them, so they are looked up individually.
+	// from holds a starting TXID for each compaction level. Segments that start earlier are skipped when the
+	// folder is listed.
+	from map[layout.Level]walstream.TXID
+	// extra holds segments that a restore needs, but that a partial listing of the folder may skip because they
+	// start too early. They are looked up individually.
 	extra []layout.Segment
 }
 
-// outline records where the objects of p are, so that the next plan can avoid a full listing of the archive.
-// Its argument is the Outline that was used to compute p, or nil if p came from a full listing.
+// outline summarizes which parts of the archive p uses. With that summary, planning the next restore needs to
+// list only those parts and newer objects. The argument is the previous summary, or nil if p came from a full
+// listing.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -67,9 +69,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// This segment ends within the transactions that the snapshot or higher compaction levels
-				// cover. A listing that starts early enough to include the segment would be slow, so look it up
-				// individually.
+				// The restore needs this segment, but it lies among many others that a snapshot or larger
+				// segments have made unnecessary. Listing all of those would be slow, so remember to look this
+				// segment up individually.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -83,8 +85,9 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart returns the TXID at which the next listing of a compaction level should start. That is just after
-// the level's last object that ends at or before txid. The from argument is a lower bound for the result.
+// nextStart helps a later listing of f to skip segments that a restore no longer needs. It returns the TXID
+// just after the last segment of the given level that ends at or before txid. The result is never less than the
+// last argument.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -94,9 +97,11 @@ func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstr
 	return from
 }
 
-// PlanNewest returns a plan to restore the newest state. It also returns an [Outline], which records where the
-// plan's objects are. Pass that Outline to the next call so that it lists fewer objects, or pass nil to list
-// all objects. Errors are those of [Source.Plan].
+// PlanNewest returns a plan to restore the newest state. Errors are those of [Source.Plan].
+//
+// Planning requires a listing of the archive, which is slow if the archive is large. PlanNewest therefore also
+// returns an [Outline] of the parts that the plan uses. Pass it to the next call, which can then skip older
+// objects. Pass nil for a full listing.
 func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outline, error) {
 	if before != nil {
 		plan, err := s.planFromOutline(ctx, before)
@@ -114,8 +119,9 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// planFromOutline plans a restore of the newest state, using the given summary of the previous plan to list
-// fewer objects. The error wraps [ErrMissing] or [ErrTooEarly] if the listed objects are not sufficient.
+// planFromOutline plans a restore of the newest state without listing the entire archive. The outline says
+// which objects the previous plan needed, so older ones can be skipped. The error wraps [ErrMissing] or
+// [ErrTooEarly] if the partial listing is not enough.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -138,9 +144,8 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// readOutlined reads an epoch's manifest and lists part of its folder: the snapshots, the segments that the
-// previous restore plan used, and newer segments. x records where those segments are. A small folder is listed
-// in full.
+// readOutlined reads the manifest of one epoch's folder and lists the folder's objects. In a large folder, it
+// saves requests by skipping the old segments that x shows to be unnecessary for a restore.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)

@@ -84,9 +84,10 @@ func (c Chain) segmentPath(at, boundary walstream.TXID) (steps []Step, err error
 	return steps, nil
 }
 
-// better reports whether s is a better choice for the next step of a plan than the other step. In order of
-// priority, it prefers the step that ends later, starts later, is in a higher level (which is retained
-// longer), or is smaller.
+// better compares two archived objects that a restore could apply next, and reports whether s is preferable.
+// The object that reaches the later transaction wins. On a tie, it prefers the shorter range of transactions,
+// then the higher compaction level, and then the smaller size. Higher levels are preferred because they are
+// retained longer.
 func (s Step) better(than Step) bool {
 	return cmp.Or(cmp.Compare(s.Max, than.Max), cmp.Compare(s.Min, than.Min), cmp.Compare(s.Level, than.Level),
 		cmp.Compare(than.Size, s.Size)) > 0

@@ -29,12 +29,12 @@ type Point struct {
 	spare *Point
 }
 
-// Use calls the read callback with p, and falls back to another archive destination if an object is damaged,
-// missing or unreadable. It then calls read again with the newest restore point in the remaining destinations
-// that were passed to [Newest]. It reports the reasons for each fallback to onFallback.
+// Use runs a download from the archive, with failover between the stores that hold the archive. It first calls
+// read with p. If an object is damaged, missing or unreadable, it reports the reason to onFallback. It then
+// calls read again with the newest restore point in the remaining stores.
 //
-// Use also abandons a stalled download if Newest found a restore point in another destination. If reading from
-// that destination fails too, Use may return to the stalled one.
+// A stalled download also causes a fallback, if [Newest] found a restore point in another store. The stalled
+// store may be tried again if that other store fails too.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -66,9 +66,11 @@ func (p *Point) newerThan(other *Point) bool {
 	return p.head(p.target).Compare(other.head(p.target)) > 0
 }
 
-// withStallLimit returns a copy of p whose download fails if it stalls, so that Use can switch to another
-// destination. It returns p itself if no other destination has a restore point. If the other destination's
-// point is older, switching loses commits, so the limit is longer.
+// withStallLimit returns a copy of p whose download times out if it stalls, so that the caller can switch to
+// another archive store. If no other store has a restore point, it returns p itself.
+//
+// Switching to a store with an older state would lose commits. In that case, the timeout is at least three
+// times as long as usual.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p

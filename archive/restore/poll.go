@@ -10,10 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// These constants determine how many file names a poll tries when it guesses the next segment's name instead of
-// listing a directory. There is one name for each possible number of transactions in the segment. The poll
-// finds the most transactions in any of the last recentSegments segments, doubles that number, and adds
-// spareGuesses.
+// A poll can find the next segment without listing a directory, by trying one file name for each plausible
+// segment length. These constants set how many lengths it tries. It takes the longest of the last
+// recentSegments segments, counted in transactions, doubles that length, and adds spareGuesses.
 const (
 	recentSegments = 16
 	spareGuesses   = 32
@@ -23,8 +22,9 @@ const (
 // server. There it may guess the names of new segments instead of listing the directory, so it can miss a
 // recent segment.
 //
-// The returned head includes everything that was archived before the returned time. That time is the start of
-// the call if the store is not SFTP, or if the head has not changed for ten seconds.
+// Poll also returns a time: the result includes everything that was archived before it. Normally this is the
+// start of the call. If Poll had to rely on guesses, it is an earlier time. Poll stops guessing once the
+// archive has been idle for ten seconds.
 func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err error) {
 	began, before := time.Now(), t.tip
 	var last walstream.TXID
@@ -38,15 +38,17 @@ func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err er
 	return head, t.probe.Finish(began, t.tip.last.Max != last, t.tip != before), nil
 }
 
-// probeRequest returns a request that lets a store find new uncompacted segments by guessing their names
-// instead of listing a directory. t must have at least one uncompacted segment cached.
+// probeRequest builds the hints that a store needs to find new segments without listing their directory. The
+// hints are candidate file names, derived from the most recent segments. The caller must ensure that t knows of
+// at least one uncompacted segment.
 func (t *tip) probeRequest() probe.Request {
 	folder, known := t.folder.Folder, t.folder.Objects
 	var longest walstream.TXID
 	for _, o := range known[max(0, len(known)-recentSegments):] {
 		longest = max(longest, o.Max-o.Min+1)
 	}
-	// Cap the segment length at 1<<24 transactions, so that the number of guesses cannot overflow an int.
+	// One file name is tried for each possible length of the next segment. Cap the length so that the number of
+	// names cannot overflow an int.
 	guesses := 2*min(longest, 1<<24) + spareGuesses
 	return probe.Request{
 		Prefix: folder.Level(layout.LevelRaw), Last: folder.Key(known[len(known)-1].Segment), Guesses: int(guesses),

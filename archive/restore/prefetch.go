@@ -22,7 +22,8 @@ type fetched struct {
 	err error
 }
 
-// newPrefetcher starts prefetching, with at most 2*n objects unreleased. The caller must call stop.
+// newPrefetcher starts downloading the given objects in the background, newest first. To limit memory use, it
+// pauses when it holds 2*n objects that the caller has not finished with. The caller must call stop.
 func newPrefetcher(ctx context.Context, st store.Store, steps []Step, n int) *prefetcher {
 	ctx, cancel := context.WithCancel(ctx)
 	a := &prefetcher{cancel: cancel, ready: make(chan (<-chan fetched), n), slots: make(chan struct{}, 2*n)}

@@ -11,9 +11,12 @@ const proveSmall = 64 << 10
 // Prove is a quick check that the newest state is restorable. It plans a restore and checks that each planned
 // object exists and has the listed size, a valid header and trailer, and the same page size as the others.
 //
-// To save requests, pass in the [Outline] and the map that the previous call returned; both may be nil. The
-// Outline lets Prove list fewer objects; see [Source.PlanNewest]. The map holds the sizes, by key, of the
-// objects that passed the check. They are not opened again unless their size has changed.
+// Besides the plan, Prove returns two values that make the next call cheaper. Pass them back in, or pass nil
+// the first time:
+//   - An [Outline] of the parts of the archive that the plan uses. The next call can skip older objects when it
+//     lists the archive.
+//   - A map with the size of each object that passed the check, by key. The next call does not open these
+//     objects unless their size has changed.
 //
 // Errors are those of [Source.Plan], or wrap [ErrDamaged], [ErrMissing] or [ErrReadFailed].
 func (s *Source) Prove(ctx context.Context, before *Outline,
