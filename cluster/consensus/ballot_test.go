@@ -141,8 +141,8 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// Simulate a crash of the current version: term 9 reaches the ballot file but is never copied to the log
-	// store.
+	// Simulate a crash before a downgrade. Term 9 is written to its own file, but there is no clean shutdown to
+	// copy it to the log store, where older versions of lsnode look for it.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -90,7 +90,9 @@ func TestCandidateWaitsForHeartbeats(t *testing.T) {
 		b.observe(&raft.Observation{Data: raft.Candidate})
 		candidate.Store(true)
 	}()
-	time.Sleep(20 * time.Millisecond) // If observe wrongly fails to block, this gives it time to return.
+	// The goroutine above must stay blocked while the heartbeat is being handled. Give it time to finish, so
+	// that the check below catches it if it does not block.
+	time.Sleep(20 * time.Millisecond)
 	if candidate.Load() {
 		t.Error("it is a candidate while a heartbeat is handled beside the main loop")
 	}

@@ -26,9 +26,9 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits reports whether the transport has started to track responses from the given node. Tracking starts when
-// a failed replication request waits for the node, but also when the node first responds. So the result can be
-// true although no request is waiting.
+// Awaits lets a test guess whether a replication request is blocked waiting for the given node. It reports
+// whether the transport has created the notifier on which such a request waits. Any response from the node also
+// creates that notifier, so true is not proof.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()
@@ -166,8 +166,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// awaitEntry, which waits for a new log entry, returns immediately if that entry was stored just before the
-// call. Otherwise it waits for the full timeout.
+// awaitEntry does not miss a log entry that was stored just before the call: it returns immediately. If no new
+// entry arrives at all, it waits for the full timeout.
 func TestEntryBeforeTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := notifyingLog{raft.NewInmemStore(), new(notify.Notifier)}

@@ -95,8 +95,8 @@ func TestSparingPipeline(t *testing.T) {
 	})
 }
 
-// An idle pipeline saves CPU time: while the log does not change, it blocks Raft's replication loop, so that
-// the loop rarely wakes up. It unblocks the loop as soon as an entry is stored or a heartbeat fails.
+// An idle leader uses little CPU time. While the log does not change, dedupPipeline blocks the Raft goroutine
+// that replicates to a peer. That goroutine resumes as soon as an entry is stored or a heartbeat fails.
 func TestPipelineAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rest = 200 * time.Millisecond

@@ -75,8 +75,8 @@ func openSingle(t *testing.T, dir string) (context.Context, *Consensus) {
 	return ctx, c
 }
 
-// A node that crashed during bootstrap, with a term on disk but no log entry, counts as new unless it has
-// voted.
+// A node that crashes during bootstrap can be left with a Raft term on disk but no log entry. Such a node can
+// bootstrap again. If it has also cast a vote, it must instead report that it has Raft state.
 func TestKilledWhileBootstrapping(t *testing.T) {
 	for _, voted := range []bool{false, true} {
 		dir := t.TempDir()

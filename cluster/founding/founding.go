@@ -175,9 +175,11 @@ func (f *founder) meet(ctx context.Context, address string) (answer MeetAnswer, 
 	return answer, err
 }
 
-// mayCampaign reports whether this node may request votes to bootstrap the cluster. The met argument holds this
-// node and the peers that it has reached. If this node has already voted, it must have voted for itself. If it
-// has not voted yet, it must have reached all expected nodes and have the lowest ID among them.
+// mayCampaign reports whether this node may request votes to bootstrap the cluster. The map holds this node and
+// the peers that it has reached.
+//
+// A node that has already voted may campaign only if it voted for itself. Any other node may campaign once it
+// has reached all expected nodes, and only if it has the lowest ID among them.
 func (f *founder) mayCampaign(met map[string]string) bool {
 	f.mu.Lock()
 	vote := f.vote

@@ -163,7 +163,8 @@ func TestQuickRestart(t *testing.T) {
 	w := &world{t: t, token: secure.NewToken()}
 	a, former := w.start("a", ""), w.start("b", "")
 	a.until(t, "b", func() bool { return a.Alive("b") })
-	// Start the new process while the old one still runs, so that node a sees the restart before the death.
+	// Simulate a quick restart of node b by starting its new process before stopping the old one. Node a then
+	// learns of the new process before it notices that the old one is gone.
 	b := w.start("b", "")
 	atNew := func() bool {
 		m, _ := a.Member("b")

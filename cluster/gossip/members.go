@@ -58,8 +58,9 @@ type members struct {
 
 // incarnation is one run of a node's process.
 type incarnation struct {
-	// The at field is the time at which the process started gossiping, in Unix nanoseconds on that node's
-	// clock. If several processes of one node appear alive, the one that started last is reported.
+	// The at field is when the process started gossiping, in Unix nanoseconds on its own clock. After a quick
+	// restart, a node's old and new processes can both appear alive. The later start time identifies the
+	// current one.
 	at     int64
 	member Member
 }

@@ -53,7 +53,9 @@ func Load(dataDir string) (*Identity, error) {
 		return nil, err
 	}
 	id := &Identity{path: filepath.Join(dataDir, fileName), file: f}
-	if f.Node == "" { // The file does not exist yet: readFile rejects a file without a node ID.
+	// An empty node ID means that there is no identity file yet. An existing file without an ID would have
+	// caused an error above.
+	if f.Node == "" {
 		if err := id.save("create identity", file{Version: fileVersion, Node: NewID(), Created: time.Now().UTC()}); err != nil {
 			return nil, err
 		}

@@ -34,8 +34,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	// The joining node has promised a higher epoch and would reject this primary. End this term, so that the
-	// next term starts above that epoch.
+	// The joining node rejects all primaries below a certain epoch, and this primary's epoch is too low. Step
+	// down, so that the next primary starts with an epoch that the node accepts.
 	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}

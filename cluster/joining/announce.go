@@ -21,7 +21,9 @@ func (j *Joining) Run(ctx context.Context) {
 	var (
 		p      retry.Backoff
 		warned time.Time
-		failed time.Time // time of the first retryable failure since the last successful announcement, or zero
+		// failed is when attempts to reach the leader began to fail with retryable errors. A success resets it
+		// to zero.
+		failed time.Time
 	)
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
@@ -81,7 +83,8 @@ func (j *Joining) awaitLeaderless(ctx context.Context) {
 	limit := 5*j.member.Timing().Raft + time.Second
 	for ctx.Err() == nil {
 		changed := j.member.Raft.Changed()
-		var timeout <-chan time.Time // nil while there is a leader
+		// Time out only while there is no leader. Otherwise the channel stays nil and never fires.
+		var timeout <-chan time.Time
 		if j.member.Raft.Leader() == "" {
 			timeout = time.After(limit)
 		}

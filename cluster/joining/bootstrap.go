@@ -16,8 +16,8 @@ import (
 type Origin struct {
 	// ID is the cluster ID. If it is empty, Bootstrap chooses a random one.
 	ID string
-	// Epoch is the highest known epoch of the earlier cluster. If it is set, the new cluster's epochs jump
-	// ahead of it, so that no epoch is reused.
+	// Epoch is the highest known epoch of the cluster that is being re-created, for example from its archive.
+	// If it is set, the new cluster starts above it, so that no epoch is reused.
 	Epoch uint64
 	// Databases names the databases to register in the new cluster. This node must already have their data.
 	Databases []string
@@ -58,9 +58,9 @@ func (j *Joining) Bootstrap(ctx context.Context, from Origin) error {
 	return j.finishJoin(ctx, id)
 }
 
-// commitOrigin carries an earlier cluster's data over into the new cluster's Raft state. It raises the epoch
-// above the earlier cluster's, and registers the databases and their file names. This happens before any node
-// can try to become primary.
+// commitOrigin initializes the Raft state of a cluster that is being re-created, for example from an archive.
+// It raises the epoch above the original cluster's, and registers the names of the databases and their files.
+// It runs before any node can try to become primary.
 func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	if from.Epoch > 0 {
 		if _, err := j.member.Apply(ctx,

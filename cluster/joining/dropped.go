@@ -14,18 +14,20 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// "lsnode recover" rebuilds a cluster that has lost its quorum from one node, and drops all other nodes. The
-// dropped nodes can still be a quorum of the old configuration. If they return together, Raft elects one of
-// them. Before that candidate becomes primary, it checks whether such a recovery has happened:
+// When a cluster has lost its quorum, an operator can run "lsnode recover" on a surviving node. That node
+// starts a new cluster and drops all other nodes. If enough dropped nodes come back, they still form a quorum
+// of the old cluster and elect a Raft leader. To avoid a second primary, that leader first checks whether a
+// recovery has happened:
 //
-//	a node of the recovered cluster responds ─▶ discard the Raft state and join through that node
-//	only the archive records a recovery      ─▶ keep everything and wait
-//	no recovery is found                     ─▶ become primary
+//	a node of the new cluster responds   ─▶ discard the Raft state and join through that node
+//	only the archive records a recovery  ─▶ keep everything and wait
+//	no recovery is found                 ─▶ become primary
 //
-// The second case discards nothing because the recovered node may be lost as well. The operator then runs
-// "lsnode recover" on an old host, which needs its Raft state. In the third case, a recovered cluster may exist
-// but be unreachable. Its primary keeps trying to contact the dropped nodes, so that the two clusters merge
-// later (see [Joining.TellDropped]).
+// In the second case, the new cluster may have been lost as well. The operator would then run "lsnode recover"
+// on one of the old nodes, so those must keep their Raft state.
+//
+// In the third case, a new cluster may exist but be unreachable. Its primary keeps trying to contact the
+// dropped nodes, so that the two clusters merge later (see [Joining.TellDropped]).
 
 const (
 	// peerTimeout limits the requests in which nodes exchange what they know about a run of "lsnode recover".
@@ -35,15 +37,16 @@ const (
 	// recheckPause is the pause between attempts to reach a cluster that "lsnode recover" rebuilt without this
 	// node.
 	recheckPause = time.Second
-	// warnInterval is the time between warnings that "lsnode recover" rebuilt the cluster without this node and
-	// that the rebuilt cluster is unreachable.
+	// warnInterval is how often a node logs a warning while it waits to reach a cluster that "lsnode recover"
+	// rebuilt without it.
 	warnInterval = time.Minute
 )
 
-// NoticeTime is how long a node may have to wait, after it starts, to learn that "lsnode recover" rebuilt the
-// cluster without it. The primary of the rebuilt cluster sends that notice. Nodes that run an older lsnode
-// depend on it, because they do not check for a recovery before an election. An election that involves such a
-// node is therefore delayed for up to NoticeTime.
+// NoticeTime limits how long an election is postponed for the sake of a node that runs an older lsnode.
+//
+// If "lsnode recover" has rebuilt the cluster without such a node, the node does not find that out by itself
+// and may try to become primary. The rebuilt cluster's primary has to notify it. NoticeTime allows for that
+// primary to start and send a few notices.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is the archive's record that "lsnode recover" rebuilt this cluster on another node after a
@@ -74,10 +77,12 @@ func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
-// AwaitCurrent keeps this node from becoming primary of an obsolete cluster. A cluster is obsolete once "lsnode
-// recover" on another node has replaced it. AwaitCurrent checks for such a recovery, and blocks while the
-// checks keep finding one. In an ordinary failover it returns immediately, without a request to the archive or
-// to another node. The caller must ensure that the local replicated state is up to date.
+// AwaitCurrent keeps this node from becoming primary of an obsolete cluster. A cluster is obsolete once an
+// operator has run "lsnode recover" on another node to start a new one. In that case AwaitCurrent blocks,
+// normally until ctx is done, and keeps trying to reach the new cluster so that this node can join it.
+//
+// In an ordinary failover it returns immediately, without any network request. The caller must ensure that the
+// local replicated state is up to date.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -99,21 +104,23 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Replaced reports whether this node knows that "lsnode recover" on another node has replaced its cluster. The
-// answer is the result of the last [Joining.CheckRecovery], unless another member has reported such a recovery
-// since.
+// Replaced reports whether this node has learned that its cluster is obsolete, because "lsnode recover" started
+// a new cluster on another node. It sends no request. The node learns this from [Joining.CheckRecovery] or from
+// another member.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
-// Missed reports whether this node is without a primary and knows that "lsnode recover" on another node has
-// replaced its cluster. Missed also reads the record that [Joining.CheckRecovery] saves in the data directory.
-// The record matters after a restart, because a node without a quorum does not run CheckRecovery again.
+// Missed reports whether this node is stranded: it has no primary, and it knows that "lsnode recover" has
+// rebuilt the cluster without it.
+//
+// Missed also consults a note of that recovery in the data directory. A restarted node depends on the note,
+// because it looks for a recovery again only after winning an election, which may never happen.
 func (j *Joining) Missed() bool {
 	if !j.Interrupted() {
 		return false
 	}
 	s := j.member.State()
-	// Treat an unreadable record of a missed recovery as no record. CheckRecovery logs the read error when it
-	// needs that record.
+	// Read the file that notes whether "lsnode recover" rebuilt the cluster without this node. Treat an
+	// unreadable file as absent; CheckRecovery logs the error when it needs the file.
 	missed, err := recovery.LoadMissed(j.config.DataDir)
 	return j.Replaced() || err == nil && s.DroppedBy(missed, j.primaries.Heard(s), time.Now())
 }
@@ -146,9 +153,9 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// The archive may record a run of "lsnode recover" that does not affect this node. Ignore that run if this
-	// node's cluster was itself recovered later. Also ignore it if droppedBy rules it out, for example because
-	// this node's cluster had a primary at the time.
+	// A run of "lsnode recover" found in the archive does not always make this node's cluster obsolete. Ignore
+	// the run if this cluster comes from a later recovery, or if, for example, it kept working with a primary
+	// throughout.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -162,8 +169,9 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	return true
 }
 
-// shareMissed sends the other members the record of "lsnode recover" that this node found in the archive. Each
-// member needs the record, because it may be elected next, or the operator may run "lsnode recover" on it.
+// shareMissed tells the other members that "lsnode recover" has rebuilt the cluster without them, as this node
+// has learned from the archive. Each member saves the news. If it is elected later, it then knows not to become
+// primary. If it is recovered itself, it picks an epoch above the rebuilt cluster's.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
@@ -200,8 +208,9 @@ func (j *Joining) eachOtherMember(ctx context.Context, ask func(context.Context,
 	wg.Wait()
 }
 
-// archivedRecovery returns the archive's record of "lsnode recover", if there is one. If the archive cannot be
-// read, it returns the copy of that record in the data directory, if any.
+// archivedRecovery checks the archive for evidence that an operator has rebuilt this cluster on another node
+// with "lsnode recover". It returns the zero value if there is none. If the archive is unreadable, it falls
+// back to what this node saved earlier in its data directory.
 func (j *Joining) archivedRecovery(ctx context.Context) ArchivedRecovery {
 	if j.config.ArchivedRecovery == nil {
 		return ArchivedRecovery{}
@@ -244,9 +253,9 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 	return newest
 }
 
-// Rejoin handles a report, from the node at the given address, that "lsnode recover" was run. If that recovery
-// has replaced this node's cluster, Rejoin marks this node as dropped ([member.ErrDropped]) and returns true.
-// This node then joins the recovered cluster through that address.
+// Rejoin handles the news that "lsnode recover" has started a new cluster, which is reachable at the given
+// address. If that makes this node's cluster obsolete, Rejoin returns true. It also tells this node to stop
+// with [member.ErrDropped] and to join the new cluster when it starts again.
 func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
 	if !j.droppedBy(ctx, r) {
 		return false
@@ -257,9 +266,12 @@ func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) 
 	return true
 }
 
-// droppedBy reports whether r, a run of "lsnode recover" on another node, has replaced this node's cluster. A
-// cluster that still had a primary when r ran does not count as replaced. This node may have restarted and
-// forgotten whether there was a primary, so droppedBy also asks the other members.
+// droppedBy reports whether this node must give up its cluster because "lsnode recover" started a new one on
+// another node.
+//
+// The command is meant for a cluster that is down. If this cluster kept working with a primary, the command was
+// a mistake, and droppedBy returns false. This node may have restarted and forgotten that primary, so droppedBy
+// also asks the other members.
 func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 	s := j.member.State()
 	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
@@ -271,17 +283,17 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// Report this node's cluster as replaced only if no member saw a primary during the recovery. A canceled
-	// ctx may have cut off such a member's response, so return false in that case.
+	// If any member confirms that this cluster kept working while "lsnode recover" ran, keep the cluster. Also
+	// keep it if ctx was canceled, because such a confirmation may have been cut off.
 	return !lived.Load() && ctx.Err() == nil
 }
 
-// sawPrimaryThrough asks member n whether this node's cluster still had a primary during r, a run of "lsnode
-// recover" on another node. It returns false if n does not respond, has only just started, or has moved to the
-// new cluster that the recovery created.
+// sawPrimaryThrough reports whether a member can confirm that this cluster kept working while "lsnode recover"
+// ran on another node. It returns false if the member does not respond, has only just started, or has already
+// joined the new cluster that the command created.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
-	// Ignore a member that has already moved to a new cluster that "lsnode recover" created. That member would
-	// report on the new cluster's primary, but the question is about the old cluster.
+	// First check which cluster the member is in. If it has joined the new one that "lsnode recover" created,
+	// it can no longer say whether the old cluster had a primary.
 	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {
@@ -294,9 +306,9 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// A node that has just started does not know when its cluster had a primary, so it answers yes for any
-	// time. To detect such a node, first ask about a time in the future. This also works with nodes that run an
-	// older lsnode.
+	// Before asking the member whether its cluster had a primary at the time of the recovery, ask about a date
+	// next year. A member that has just started cannot know and always answers yes, so a yes here exposes it.
+	// This trick also works with older versions of lsnode.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

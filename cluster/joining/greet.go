@@ -48,7 +48,9 @@ func (j *Joining) Greet(ctx context.Context) {
 func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
-		return nil // An unknown node is not a duplicate. If it was removed, it learns that from the leader.
+		// The sender's ID is not in the member list, so no member can be using the same ID. If the sender was
+		// removed, it learns that from the leader.
+		return nil
 	}
 	return j.checkNoClone(ctx, known, r)
 }

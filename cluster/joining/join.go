@@ -112,7 +112,8 @@ func (j *Joining) nodeRecord() state.Node {
 type nodeRequest struct {
 	Node state.Node `json:"node"`
 	Life string     `json:"life,omitempty"` // random ID of the process; older versions omit it
-	// Promised is the lowest epoch in which the sending node accepts a primary. Only a join request sets it.
+	// Promised is the sender's minimum epoch: the sender rejects any primary with a lower one. Only a join
+	// request sets it.
 	Promised uint64 `json:"promised,omitempty"`
 	// KnowsArchiveVote is set by a joining node whose binary supports the archive voter (an object store that
 	// casts the third vote).

@@ -19,14 +19,16 @@ import (
 const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
-	methodLived        = "cluster.lived"        // asks whether the receiver's cluster had a primary at a given time
+	// methodLived asks whether the receiver's cluster stayed alive, with a primary, when "lsnode recover" was
+	// run on another node. If it did, the recovery was a mistake.
+	methodLived = "cluster.lived"
 	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
 	// again. The rebuilt cluster's primary sends it.
 	methodDropped = "cluster.dropped"
 	// methodRecovery asks a node about the last run of "lsnode recover" in its cluster.
 	methodRecovery = "cluster.recovery"
-	// methodMissed tells another member that, according to the archive, "lsnode recover" has rebuilt the
-	// cluster without the sender.
+	// methodMissed warns the other members that their cluster is obsolete. A node sends it after learning from
+	// the archive that "lsnode recover" has started a new cluster without them.
 	methodMissed = "cluster.missed"
 	// methodJoin requests admission to the cluster. A node that is not the leader forwards the request to the
 	// leader, as it does for methodJoinWitness, methodAnnounce and methodForget.
@@ -35,15 +37,17 @@ const (
 	// that an older primary fails the request instead of admitting the witness as a replica.
 	methodJoinWitness = "cluster.joinWitness"
 	methodAnnounce    = "cluster.announce" // reports a member's current address and settings
-	// methodForget asks a running cluster to remove the sender from its members, so that the sender can join
-	// again. A node sends it if "lsnode recover" was run on that node although the cluster was still alive.
+	// methodForget helps to undo a mistaken "lsnode recover". The node on which the command ran asks its
+	// original cluster to remove it from the members, so that it can join afresh.
 	methodForget = "cluster.forget"
 )
 
 // Config holds this node's identity and the dependencies of a [Joining].
 type Config struct {
-	DataDir   string
-	Node      state.Node // this node's entry for the replicated state, without its address
+	DataDir string
+	// Node describes this node as it should appear in the cluster's member list. The address is filled in
+	// later.
+	Node      state.Node
 	Identity  *identity.Identity
 	Keys      *rotation.Keys
 	Promised  func() uint64 // returns the epoch below which this node rejects all primaries
@@ -53,8 +57,8 @@ type Config struct {
 	Resolver  discover.Resolver
 	Logger    *slog.Logger
 
-	// ArchivedRecovery reads the archive's record that "lsnode recover" was run on another node of this
-	// cluster. It returns the zero value if there is no such record. If the function is nil, the archive is not
+	// ArchivedRecovery checks the archive for evidence that "lsnode recover" has rebuilt this cluster on
+	// another node. It returns the zero value if there is none. If the function is nil, the archive is not
 	// checked.
 	ArchivedRecovery func(context.Context) (ArchivedRecovery, error)
 }
@@ -77,9 +81,11 @@ type Primary interface {
 	// Voters returns the object that adds and removes members. It is valid until this node's term as primary
 	// ends.
 	Voters() *reconfig.Voters
-	// GoBeyond ends this node's term as primary, and makes the next term's epoch exceed the given epoch. It is
-	// called when another node has already reached that epoch. It always returns an error for the caller to
-	// pass on: [member.ErrNoPrimary] if the term has ended, or else the cause of the failure.
+	// GoBeyond makes this node step down as primary, and ensures that the next primary's epoch exceeds the
+	// given one. Call it when another node has already reached that epoch.
+	//
+	// The caller's own request cannot continue without a primary, so GoBeyond always returns an error to pass
+	// on. After a successful step-down, that error is [member.ErrNoPrimary].
 	GoBeyond(ctx context.Context, epoch uint64) error
 }
 

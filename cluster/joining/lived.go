@@ -24,8 +24,9 @@ type livedRequest struct {
 }
 
 type livedResponse struct {
-	// Lived is true if the responding node's cluster has had a primary since the requested time, apart from
-	// short interruptions. It is also true if that node has just started and cannot know yet.
+	// Lived is true if the responding node's cluster has kept working from the time in the request until now.
+	// Short gaps without a primary are tolerated. A node that has just started cannot know yet, and also
+	// answers true.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
@@ -44,9 +45,11 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
-// handleLived reports whether this node's cluster had a primary at the requested time. A node that has just
-// started and has not heard from a primary cannot know yet, and answers yes. A wrong no could make nodes leave
-// a working cluster for one that "lsnode recover" created by mistake.
+// handleLived reports whether this node's cluster has kept working, with a primary, since the time in the
+// request. The answer shows whether a run of "lsnode recover" at that time was a mistake.
+//
+// A node that has just started and cannot know yet answers yes. That is the safe answer, because a no can make
+// nodes abandon a working cluster.
 func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
 		return livedResponse{}
@@ -58,10 +61,11 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 	return livedResponse{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
-// droppedNodesLived asks the nodes that "lsnode recover" dropped whether their cluster had a primary at the
-// time of that recovery. The first result is true if any of them says yes. The second result is a node that
-// says yes and also has a primary now, or nil. A node that does not respond or does not support the request
-// counts as having been down.
+// droppedNodesLived checks whether "lsnode recover" was run by mistake on a cluster that was still working. It
+// asks the nodes that the command left out, and returns true if any of them says that the old cluster kept its
+// primary. Nodes that do not answer are ignored.
+//
+// If one of the nodes that say so is in contact with a primary now, droppedNodesLived also returns that node.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil

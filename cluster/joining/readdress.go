@@ -10,10 +10,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// handleAnnounce runs on the leader when a node announces its address and settings. It checks that the node is
+// handleAnnounce runs on the leader when a node reports its address and settings. It checks that the node is
 // still a member and that no other process uses its ID. It then updates the node in the replicated state and in
-// the Raft configuration. It returns the cluster's epoch counter and the primary's epoch, which tell the node
-// when its own state is up to date.
+// the Raft configuration.
+//
+// The result shows how far the leader's replicated state has advanced. The node considers its own copy up to
+// date once the copy has advanced as far.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -21,10 +23,9 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		// "lsnode recover" dropped the announcing node, so normally that node must discard its Raft state and
-		// join again. But if the dropped nodes still had a primary when the command ran, the recovery was a
-		// mistake and their cluster must survive. In that case return a retryable error, so that the announcing
-		// node keeps its state.
+		// "lsnode recover" rebuilt this cluster without the sender, so the sender must normally discard its
+		// Raft state and join again. But if the old cluster kept working, the recovery was a mistake and the
+		// old cluster must survive. In that case return a retryable error, so that the sender keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}

@@ -44,16 +44,16 @@ type droppedRequest struct {
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped periodically tells the nodes that "lsnode recover" dropped to join the recovered cluster. It runs
-// on that cluster's primary until ctx is done.
+// TellDropped reunites the nodes after "lsnode recover" has rebuilt the cluster from one of them. It runs on
+// the rebuilt cluster's primary until ctx is done, and periodically invites the nodes that were left out to
+// join.
 //
-// The recovery may have been a mistake: the dropped nodes kept a primary and are still a working cluster.
-// TellDropped then sends no notices. Instead it tries to make this node join their cluster, and returns if this
-// node is set to do so.
+// If those nodes kept working as a cluster, the recovery was a mistake. TellDropped then tries to move this
+// node back to their cluster instead, and returns once that move is arranged.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// The loop below asks the dropped nodes whether they still had a primary after "lsnode recover" ran. They
-	// answer by comparing times from different hosts. So if the command has only just run, first wait for twice
-	// the tolerated clock skew. A working cluster has by then heard from its primary at a clearly later time.
+	// The loop below asks the former members whether their cluster kept working after "lsnode recover" ran
+	// here. Their clocks may differ from this host's, so they cannot tell for the first few seconds. If the
+	// command has only just run, wait out that period.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():
@@ -75,8 +75,8 @@ func (j *Joining) TellDropped(ctx context.Context) {
 	}
 }
 
-// notifyDropped tells each node that "lsnode recover" dropped from the cluster to join again. It skips nodes
-// that have already done so.
+// notifyDropped invites former members to join the cluster again, after "lsnode recover" has rebuilt it without
+// them. It skips nodes that have already rejoined.
 func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	for id, n := range s.Dropped {
 		if !j.member.Dropped(id) {
@@ -92,12 +92,12 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles the notice that "lsnode recover" has rebuilt the cluster without this node, and sets
-// this node to join the rebuilt cluster. It ignores the notice if this node has already joined.
+// handleDropped handles an invitation from a new cluster that "lsnode recover" created without this node. It
+// arranges for this node to leave its old cluster and join the new one. An invitation that arrives after the
+// move is ignored.
 //
-// If this node's cluster had a primary when the command ran, the recovery was a mistake, and handleDropped
-// returns an error. It also returns an error if this node has just started and does not know yet whether there
-// was a primary.
+// If the old cluster kept working, the recovery was a mistake, and handleDropped refuses with an error. It also
+// refuses if this node has just started and cannot tell yet.
 func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
@@ -109,8 +109,8 @@ func (j *Joining) handleDropped(r droppedRequest) error {
 }
 
 // setDropped makes this node leave its cluster in order to join again through the given peers. It saves the
-// peers in the rejoin file and marks this node as removed with [member.ErrDropped]. The node then stops, and
-// rejoins when it is next opened. If the node is already marked as removed, setDropped does nothing.
+// peers in the data directory and signals the node to stop with [member.ErrDropped]. The node joins when it
+// starts again. If the node is already leaving for any reason, setDropped does nothing.
 func (j *Joining) setDropped(peers []string) error {
 	if j.member.Removal() != nil {
 		return nil

@@ -17,15 +17,15 @@ func (j *Joining) fixedLease() time.Duration {
 	return j.config.Timing.Lease
 }
 
-// checkTiming returns an error if a joining node could not work with the cluster's lease timing. The second
-// argument is the timing in force on the primary.
+// checkTiming rejects a joining node that could not work with the cluster's lease duration. There are two such
+// cases:
+//   - The cluster stores its choice of lease duration in the Raft state, and the node's binary is too old to
+//     read that.
+//   - The cluster's lease duration is fixed, and the node's --timing flag sets a shorter one. The node would
+//     never grant the lease that the primary requests.
 //
-// Once the cluster has recorded a timing level (a preset lease duration) in its Raft state, an older binary
-// that cannot read levels is rejected.
-//
-// If the cluster's timing is fixed, a new node is also rejected if its --timing sets a shorter lease. That node
-// would never grant the lease that the primary requests. A node that the cluster already knows is exempt from
-// this rule, because it may be part of a rolling change of --timing.
+// The second case applies only to new nodes. A known node may be restarting as part of a rolling change of
+// --timing.
 func checkTiming(s *state.State, current member.Timing, r nodeRequest) error {
 	newest, changed := s.Timing()
 	if changed && !r.KnowsTimingLevels {

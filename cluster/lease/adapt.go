@@ -34,24 +34,24 @@ func AfterStall(level Level, delay time.Duration) Level {
 	return next
 }
 
-// Adapter chooses the lease duration, as a timing [Level], from the delays of one primary's lease renewals. It
-// moves to a longer lease when renewals are repeatedly slow. It moves down by one level after a quiet period in
-// which no renewal would have been slow for the shorter lease.
+// Adapter picks one of the preset lease durations ([Level]) by watching how late a primary's lease renewals
+// are. It lengthens the lease when renewals are repeatedly slow. It shortens the lease by one step once
+// renewals have been fast enough for that shorter lease for a while.
 type Adapter struct {
 	quiet time.Duration
-	// level is the timing level that was in force while the adapter collected its current observations.
+	// level is the preset lease duration under which the renewal delays were measured. The measurements are
+	// discarded when it changes.
 	level Level
-	// quietSince is the start of the period in which renewals have been fast enough for a shorter lease, that
-	// of the next lower timing level. It is reset when a renewal is too slow for that lease, and when the
-	// timing level changes.
+	// quietSince is when lease renewals were last too slow to allow a shorter lease. The lease is shortened
+	// once this time is long enough ago. A change of the lease duration also resets it.
 	quietSince time.Duration
 	slow       []slowRenewal // slow renewals within slowWindow, oldest first
 }
 
 type slowRenewal struct{ at, delay time.Duration }
 
-// NewAdapter returns an adapter that starts observing at the given time. The adapter shortens the lease once
-// renewals have been fast for the whole quiet duration.
+// NewAdapter returns an [Adapter], which tunes the lease duration to the speed of lease renewals. The second
+// argument is how long renewals must stay fast before the lease is shortened.
 func NewAdapter(now, quiet time.Duration) *Adapter { return &Adapter{quiet: quiet, quietSince: now} }
 
 // Observe records the delay of a lease renewal: the time from when the renewal was due until a quorum had

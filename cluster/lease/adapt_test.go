@@ -29,8 +29,8 @@ func TestAfterStall(t *testing.T) {
 		{LevelLAN, 300 * ms, LevelMedium},
 		{LevelLAN, 700 * ms, LevelMedium},
 		{LevelLAN, 1200 * ms, LevelWAN},
-		// No lease would survive this delay, so AfterStall treats it as an outage and moves only to the next
-		// longer lease.
+		// A one-minute delay is an outage that no lease would survive. Jumping to the longest lease would not
+		// help, so the lease grows by just one step.
 		{LevelLAN, time.Minute, LevelMedium},
 		{LevelMedium, 800 * ms, LevelWAN},
 		{LevelWAN, 3000 * ms, LevelWAN},

@@ -3,21 +3,23 @@
 // arbitrary origin on the node's own monotonic clock. The nodes' clocks must run at the same rate, but need not
 // share an origin.
 //
-//	primary (Holder)   send ──────────┐                 may write until send + L − margin
+//	primary (Holder)   send ──────────┐ may write until send + L − margin
 //	                                  ▼
 //	voter (Voter)                  promise ──── L ────▶ may support a higher epoch
 //
 // The primary renews its lease regularly. A voter that grants a renewal promises to support no other candidate
 // for the lease duration L. A candidate needs that support to become primary: it asks the voters for their
 // database positions, and a quorum must respond. A voter also waits for L after it starts, because it may have
-// forgotten an earlier promise. The primary counts L from when it sent the renewal, which precedes the promise,
-// and stops a safety margin early. Its lease therefore expires before the promises of the quorum that granted
-// it, regardless of Raft's timers.
+// forgotten an earlier promise.
 //
-// A voter stops waiting early only if the old primary reports that it is fenced, meaning that its databases are
-// read-only. A candidate's request names the epoch of the last primary in the Raft log. No other primary can
-// come between that one and the candidate. So if the named epoch is fenced, no earlier primary can write, and
-// the voter's promises to earlier primaries are void.
+// The primary counts L from when it sent the renewal, which precedes the promise, and stops a safety margin
+// early. Its lease therefore expires before the promises of the quorum that granted it, regardless of Raft's
+// timers.
+//
+// A voter can skip the wait if the old primary reports that it has made its databases read-only. That report
+// also covers all earlier primaries. The voter must be sure that the report came from the latest primary, so
+// each candidate names the latest primary in its Raft log. The log is reliable for this purpose, because no
+// other node can become primary between that one and the candidate.
 //
 // L varies with the timing [Level], which an [Adapter] chooses. Safety never depends on nodes agreeing about
 // the level:

@@ -21,8 +21,8 @@ type Holder struct {
 	// expiries maps a node ID to the time when the node's grant of the lease stops counting. The safety margin
 	// is already subtracted.
 	expiries map[string]time.Duration
-	// grants maps a node ID to the lease duration and margin of the node's longest-lasting grant. The archive
-	// has no entry when it acts as a voter, because its grants use a timing of their own.
+	// grants holds, by node ID, the lease duration and safety margin that produced the node's current expiry
+	// time. The archive has no entry when it acts as a voter, because it reports only an expiry time.
 	grants   map[string]Timing
 	resigned bool
 }
@@ -38,8 +38,10 @@ func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
 // SetVoters sets the voters whose grants count toward the lease. Pass the voters of the newest Raft
-// configuration, even if it is not committed yet. Never pass a configuration that a later Raft leader wrote,
-// because this Holder does not know what those voters have promised that leader.
+// configuration, even if it is not committed yet.
+//
+// Never pass a configuration that a later Raft leader wrote. Its voters may already support a new primary, so
+// counting their old grants could allow two writers.
 //
 // Adding a voter can raise the quorum. To keep the lease valid, obtain a grant from the new node before it
 // becomes a voter.
@@ -54,9 +56,9 @@ func (h *Holder) SetVoters(ids []string) {
 // [Holder.Granted].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
-// Granted records that a node, voter or not, has granted a renewal that was sent at the given time. The
-// grant counts until sent + timing.Lease - timing.Margin, even if the timing level has changed since. An
-// earlier grant that expires later still counts. The primary records its own grant like any other.
+// Granted records that a node has granted a lease renewal that the primary sent at the given time. The node's
+// grant then lasts until sent + timing.Lease - timing.Margin. A renewal never shortens an existing grant. Call
+// Granted for any node, including non-voters and the primary itself.
 func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	h.sent[node] = max(h.sent[node], sent)
 	until := sent + timing.Lease - timing.Margin
@@ -80,8 +82,8 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike stops counting a voter's grant toward the lease. Call it before releasing that voter from a grant that
-// has not expired, because the voter may then support another candidate.
+// Strike stops counting a voter's grant toward the lease. A primary that gives a grant back early must call
+// Strike first, because the voter is then free to support another candidate.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
@@ -101,13 +103,12 @@ func (h *Holder) Resign() { h.resigned = true }
 // node's term ends.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the lease expires, which is when the unexpired grants stop forming a quorum. A grant
-// counts for the lease duration minus the safety margin, from when its renewal was sent. Until returns
-// [Forever] for a sole voter, and zero if there is no lease.
+// Until returns when the primary's lease expires, which is the last moment at which a quorum of voters' grants
+// is still valid. It returns [Forever] for a sole voter, and zero if there is no lease.
 //
-// With several voters, the remaining lease never exceeds the maximum lease duration that this node has stored
-// on disk ([Voter.Record]). After this node's term ends, waiting for that maximum therefore outlasts the lease.
-// Only the archive, when it votes, grants a longer lease, and it is not a quorum by itself.
+// With several voters, the remaining lease never exceeds this node's maximum lease duration ([Voter.Record]). A
+// former primary relies on that to wait out its own lease. The archive, acting as a voter, can grant more than
+// the maximum, but it cannot form a quorum alone.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -130,12 +131,11 @@ func (h *Holder) Until() time.Duration {
 	return times[len(times)-need]
 }
 
-// Timing returns the lease duration and safety margin that apply to the current lease. No other primary can
-// start before the lease's deadline ([Holder.Until]) plus the returned Margin.
+// Timing returns the duration and safety margin of the current lease. No other primary can start before
+// [Holder.Until] plus that margin.
 //
-// Voters may have granted different durations. Timing ignores grants that expire before the deadline, and picks
-// the shortest duration among the rest. If no grant remains, it returns the timing that was passed to
-// [NewHolder].
+// The voters that uphold the lease may have granted different durations. Timing then reports the shortest, to
+// be conservative. Without any such grant, it returns the timing that was passed to [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

@@ -76,7 +76,8 @@ type step struct {
 	at  time.Duration
 	op  string // renew, ask, fenced, primary or deposed
 	arg uint64 // epoch
-	// last is the previous primary's epoch, which a step passes to Voter.Ask.
+	// last is the epoch of the previous primary. It is used only when op is "ask", which simulates a
+	// candidate's request.
 	last uint64
 	// want is the expected result: "ok" if the voter agrees, "no" if it denies a renewal, "refuse" if it
 	// rejects a candidate, or how long a candidate must wait. It is empty for events without a result.

@@ -15,21 +15,21 @@ type Voter struct {
 	// timing is the configured timing. The voter may grant a lease of up to timing.Lease without first storing
 	// that duration on disk.
 	timing   Timing
-	promised uint64        // highest candidate epoch that Ask has accepted; lower epochs are refused
-	started  time.Duration // process start time
+	promised uint64        // highest epoch of any candidate that this voter has accepted; lower epochs are refused
+	started  time.Duration // reading of the node's monotonic clock when the process started
 	// heldUntil is the time until which candidates must wait, because a lease that this voter granted may still
 	// be valid.
 	heldUntil time.Duration
-	fenced    uint64 // highest epoch in which no primary can write any more
+	fenced    uint64 // writes have stopped permanently in this epoch and all earlier ones
 	// primaryEpoch is this node's epoch while it is primary, and 0 otherwise.
 	primaryEpoch uint64
 
-	// record is the longest lease duration that this voter may currently grant. It exceeds the configured
-	// duration only if the longer value is recorded on disk.
+	// The record field is the longest lease that this voter may grant now. It can exceed the configured lease
+	// duration, but only after the higher limit has been saved to disk.
 	record time.Duration
-	// needed keeps the maximum lease duration on disk from being lowered too early. Each key is a duration,
-	// longer than the configured one, that a recent renewal or a wait relies on. The value is the time until
-	// which the stored maximum must cover that duration.
+	// needed lists the long leases that may still be running, so that the maximum lease duration on disk is not
+	// lowered too early. It maps a lease duration to the time when the last such lease expires. Only durations
+	// above the configured one are listed.
 	needed map[time.Duration]time.Duration
 }
 
@@ -40,25 +40,23 @@ func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
 }
 
-// Restore tells the voter the longest lease duration that it was allowed to grant before the process restarted,
-// as read from disk. Such a lease may still be valid, so the voter makes candidates wait that long from the
-// process's start. Call Restore before any other method.
+// Restore passes in the maximum lease duration that the previous process saved to disk. That process may have
+// granted such a lease just before it exited. The voter therefore makes candidates wait that long, counted from
+// its own start. Call Restore before any other method.
 func (v *Voter) Restore(record time.Duration) {
 	v.Recorded(record)
 	v.hold(v.started, v.record)
 }
 
-// Record returns the longest lease duration that the voter may currently grant. That is the duration recorded
-// on disk, but at least the configured one.
+// Record returns the longest lease that the voter may grant now. The result is never less than the configured
+// lease duration.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit returns the given lease duration, capped at the maximum that this node has stored on disk
-// ([Voter.Record]). It also notes the uncapped duration, so that [Voter.NextRecord] tells the caller to raise
-// the stored maximum.
+// Limit caps a requested lease duration at the maximum that this node has saved to disk. It also remembers the
+// request, so that [Voter.NextRecord] can raise the maximum.
 //
-// A voter calls Limit for each renewal that it receives. A primary calls Limit on its own Voter for each
-// renewal that it sends, and requests no more than the result. A primary's lease is thus never longer than its
-// stored maximum. After a restart or the end of its term, waiting for that maximum outlasts the lease.
+// Call Limit for each renewal that this node receives, and for each one that it sends as primary. The node then
+// knows, even after a restart, that no lease it granted or held can last longer than the maximum.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -66,14 +64,12 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the maximum lease duration that the caller should store on disk. The result is at least
-// the floor argument and the configured duration. It also covers each unexpired lease that this node has
-// granted or been asked for, and any time for which candidates must still wait. Only one write may be in
-// progress at a time.
+// NextRecord returns the maximum lease duration that the caller should save to disk next. After a restart, the
+// voter waits that long for forgotten leases to expire. The result therefore covers every granted or requested
+// lease that may still be running. It is never below floor or the configured lease duration.
 //
-// If the result is below the current maximum ([Voter.Record]), the voter stops granting longer leases
-// immediately. If the result is higher, the voter grants the longer lease only after the caller has stored it
-// and called [Voter.Recorded].
+// A lower maximum takes effect immediately. A higher one takes effect only after the caller has saved it and
+// called [Voter.Recorded]. Only one save may be in progress at a time.
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
 	next := max(v.timing.Lease, floor)
@@ -88,8 +84,9 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 // disk. The duration must be the latest result of [Voter.NextRecord].
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need notes that a lease of the given duration starts now. Until that lease expires, NextRecord keeps the
-// maximum duration on disk at least as long. A voter that restarts meanwhile then waits long enough.
+// need notes that a lease of the given duration starts now. A restarted voter waits out its forgotten leases by
+// using a maximum duration saved on disk. This note keeps that maximum from being lowered before the lease
+// expires.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -108,8 +105,10 @@ func (v *Voter) Promised() uint64 { return v.promised }
 
 // Renew handles a primary's request to renew its lease, and reports whether the voter grants it. The voter
 // refuses if it has accepted a candidate with a higher epoch, or has been told that writes in this epoch have
-// stopped. It also refuses a lease longer than the maximum stored on disk ([Voter.Record]), because after a
-// restart it would wait only for that maximum.
+// stopped.
+//
+// It also refuses a lease longer than [Voter.Record]. If the voter restarted, it could otherwise support
+// another candidate while that lease was still valid.
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -122,9 +121,9 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 // told that the term has ended, through [Voter.Deposed] or [Voter.Fenced].
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Deposed records that this node's term as primary has ended while some databases may still be writable. The
-// voter then makes candidates wait for the longest lease duration that it may grant. That wait outlasts every
-// lease that this node has requested.
+// Deposed records that this node is no longer primary, but that some of its databases may stay writable until
+// its lease expires. This node therefore supports no candidate for the maximum lease duration. That is long
+// enough, because it never requests a lease above that maximum.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
@@ -139,24 +138,26 @@ func (v *Voter) Fenced(epoch uint64) {
 	}
 }
 
-// FencedUpTo returns the highest epoch in which no primary can write any more, as reported to
-// [Voter.Fenced].
+// FencedUpTo returns the highest epoch passed to [Voter.Fenced]. Writes have stopped permanently in that epoch
+// and all earlier ones.
 func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 
-// Decision is a voter's decision on a candidate's request for its database positions.
+// Decision says whether a voter supports a candidate that wants to become primary. It is the result of
+// [Voter.Ask].
 type Decision struct {
-	// Answer is true if the voter accepts the candidate. The caller must store the candidate's epoch durably,
-	// and then send the candidate its database positions.
+	// Answer is true if the voter accepts the candidate. The voting node must then save the candidate's epoch
+	// to disk before it replies with its own database positions.
 	Answer bool
 	// Refuse is true if the voter rejects the candidate, because it has already accepted a higher epoch.
 	Refuse bool
-	// Wait is set if the voter neither accepts nor rejects the candidate yet. The caller asks again after this
-	// long, or after the next call to [Voter.Fenced].
+	// Wait is how long to wait before asking again, if the voter cannot decide yet because the old primary may
+	// still be writing. Ask again sooner if the old primary reports that it has stopped.
 	Wait time.Duration
 }
 
-// Ask decides whether the voter may support a candidate by reporting its database positions. The epoch argument
-// is the candidate's epoch. The term argument is the epoch of the previous primary, or zero if there was none.
+// Ask decides whether the voter may support a candidate that wants to become primary in the given epoch.
+// Despite its name, the last argument is also an epoch: that of the previous primary, or zero if there was
+// none.
 //
 // Once the voter accepts the candidate, it refuses lease renewals for lower epochs. The caller must store the
 // candidate's epoch on disk before it responds, so that the refusal survives a restart.

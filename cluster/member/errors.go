@@ -12,8 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is]. Those listed in errorsByCode also match when another node
-// returns them over RPC. If such an error wraps several of them, only one survives the RPC.
+// Errors that callers can test with [errors.Is]. The errors listed in errorsByCode can also be tested after
+// another node has returned them over RPC. An RPC response carries a single error code, so it preserves at most
+// one of them.
 var (
 	// ErrNoPrimary means that no primary can handle the request at the moment. Usually no leader is known, or
 	// the node that received the request is not primary. The call may be retried.
@@ -29,8 +30,8 @@ var (
 	ErrNotVoter = errors.New("the node is not a voter")
 	// ErrNotCaughtUp means that a node lacks acknowledged commits or does not keep up.
 	ErrNotCaughtUp = errors.New("the node has not caught up")
-	// ErrUnreachable means that a node or the archive voter cannot be reached, for example because it does not
-	// respond or its address is unknown.
+	// ErrUnreachable means that a node cannot be reached, for example because it does not respond or its
+	// address is unknown. It also applies to the archive, when the archive acts as a Raft voter.
 	ErrUnreachable = errors.New("the node does not respond")
 	// ErrSoleVoter means that this node is the only voter, so it has no successor as primary.
 	ErrSoleVoter = errors.New("the node is the only voter, and no other member can replace it")
@@ -128,7 +129,9 @@ func Retryable(err error) bool {
 			return true
 		}
 	}
-	return rpc.Code(err) == rpc.CodeUnknownMethod // the node may not have registered its handlers yet
+	// An unknown RPC method is also worth a retry, because a node that is still starting may not have
+	// registered its handlers yet.
+	return rpc.Code(err) == rpc.CodeUnknownMethod
 }
 
 // remoteError wraps both an RPC error and the sentinel error that its code stands for.

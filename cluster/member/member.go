@@ -53,10 +53,10 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// adopted is the timing preset (a lease.Level) that matches the lease duration last passed to AdoptLease.
-	// It applies while the replicated state records no preset.
+	// adopted is a lease.Level, a preset of timeouts, inferred from the lease duration that the primary
+	// requests. It is the fallback for when the replicated state does not specify the cluster's timing.
 	adopted atomic.Int32
-	// rejoined tracks the nodes that "lsnode recover" excluded and that have since joined again.
+	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
 
 	// The Start method sets keys, advertise, Mux, Server, Client and Raft. The Serve method sets stop. These
@@ -70,9 +70,8 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// confirmed holds the epoch counter and the primary's epoch that the cluster is known to have reached. The
-	// local replicated state counts as up to date once it has reached both. The field is nil until Confirm is
-	// called. Guarded by mu.
+	// confirmed is how far the cluster's replicated state is known to have advanced. This node's copy counts as
+	// up to date once it has advanced as far. The field is nil until Confirm is called. Guarded by mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }
@@ -187,8 +186,8 @@ func (m *Member) Await(ctx context.Context, done func(*state.State) bool) error 
 	return nil
 }
 
-// NameOf returns a node's name for display: "archive" for the archive voter, and the ID for an unknown
-// node.
+// NameOf returns the display name of the node with the given ID, or the ID itself if the node is unknown. When
+// the archive acts as a Raft voter it has an ID as well, and its name is "archive".
 func (m *Member) NameOf(id string) string {
 	if name := m.State().NameOf(id); name != "" {
 		return name
@@ -224,8 +223,9 @@ func (m *Member) Removal() error {
 	return m.removalErr
 }
 
-// Silence returns how long the other hosts must be unresponsive before this node uses the archive's vote to
-// form a quorum.
+// Silence returns how long the other hosts must be unresponsive before this node turns to the archive for a
+// quorum. In a two-host cluster, the archive can stand in as a third Raft voter by storing its votes in the
+// object store.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.

@@ -15,13 +15,13 @@ import (
 // forwards the request.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is the RPC method with which the primary of a two-host cluster checks that the other host can
-// use the archive as the third voter. Older versions lack the method, so calling it also shows whether a node
-// supports that feature. The name does not describe either purpose.
+// MethodAbsent is the RPC method for two-host clusters that keep a third Raft vote in the archive. The primary
+// calls it to check that the other host can access that vote. Older versions lack the method, so a call also
+// shows whether a node supports the feature.
 const MethodAbsent = "cluster.absent"
 
-// Apply proposes a command to Raft and waits for the result. It returns the cluster's epoch counter after the
-// command. It works only on the Raft leader.
+// Apply proposes a command to Raft and waits for the result. It returns the highest epoch that the cluster has
+// allocated once the command is applied. It works only on the Raft leader.
 func (m *Member) Apply(ctx context.Context, command state.Command) (uint64, error) {
 	data, err := command.Encode()
 	if err != nil {
@@ -98,8 +98,8 @@ func AtLeader[In, Out any](ctx context.Context, m *Member, from, name string, in
 	if leader == "" || leader == m.Self() {
 		return out, ErrNoPrimary
 	}
-	// The sender believes that this node is the leader, and this node believes that the sender is. Forwarding
-	// would loop.
+	// This node and the sender each believe that the other is the leader. Forwarding the request would send it
+	// in a circle.
 	if leader == from {
 		return out, errNotLeader
 	}
@@ -170,7 +170,8 @@ func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done 
 				ErrInvalid, members[i].Name, members[i].Name)
 	}
 	if s.ArchiveVote != nil {
-		// The setting has been changed before, so all members support the command that changes it.
+		// The archive's vote has been enabled or disabled before. The members' versions were checked at that
+		// time, so there is no need to check again.
 		return false, nil
 	}
 	if err := m.EachKnows(ctx, MethodAbsent); err != nil {

@@ -46,9 +46,9 @@ func (m *Member) Dropped(id string) bool {
 	return dropped
 }
 
-// Confirm tells this node how far the cluster's epochs have advanced. The caller must have learned the epochs
-// since this process started, for example from the Raft leader. [Member.Current] treats the local state as
-// outdated until it reaches those epochs.
+// Confirm tells this node how far the cluster's replicated state has advanced. [Member.Current] treats the
+// local copy as outdated until it has advanced as far. The information must be fresh: the caller must have
+// obtained it since this process started, for example from the Raft leader.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -56,11 +56,11 @@ func (m *Member) Confirm(r Progress) {
 	m.changed.Notify()
 }
 
-// Current returns this node's copy of the replicated state, and reports whether the copy is up to date. It is
-// up to date once [Member.Confirm] has supplied the cluster's epochs and the copy has reached them.
+// Current returns this node's copy of the replicated state, and reports whether the copy is up to date. After a
+// restart, the copy counts as outdated until it reaches the point that was passed to [Member.Confirm].
 //
-// Until then Raft may still be replaying its log, so the state may lack the latest primaries. Their
-// transactions would then be mistaken for ones that a failover discarded.
+// An outdated copy may not list the latest primaries. Their transactions would then be mistaken for ones that a
+// failover discarded.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed
@@ -80,9 +80,9 @@ func VotersBut(members []consensus.Member, id string) []string {
 	return out
 }
 
-// Progress holds the epochs that the Raft leader's state has reached. A node compares them with its own state
-// to see whether it has caught up.
+// Progress measures how far the Raft leader's replicated state has advanced. A node compares it with its own
+// copy of the state to see whether it has caught up.
 type Progress struct {
-	Epoch   uint64 `json:"epoch"`   // the highest epoch that was assigned to a candidate or skipped
+	Epoch   uint64 `json:"epoch"`   // highest epoch allocated so far, whether or not it got a primary
 	Primary uint64 `json:"primary"` // epoch of the newest primary
 }

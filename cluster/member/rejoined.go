@@ -13,8 +13,8 @@ const (
 	// methodRecovered is the RPC method that asks a node for the epoch of the last quorum-loss recovery that it
 	// knows of. The response is zero if there was none.
 	methodRecovered = "cluster.recovered"
-	// rejoinCheckTimeout limits the request that asks a node whether it has rejoined after a quorum-loss
-	// recovery excluded it. After a timeout, that node's next Raft connection triggers a new request.
+	// rejoinCheckTimeout limits the RPC that asks a former member whether it has rejoined the cluster after
+	// "lsnode recover". If the RPC times out, it is repeated when that node next opens a Raft connection.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
@@ -25,8 +25,12 @@ const (
 // rejoined node as excluded. If the rejoined node is the Raft leader, only it can send the log entry that
 // corrects the list. Rejecting its connections would then stall this node permanently.
 type rejoined struct {
-	recovery sync.Map // node ID → epoch of the last quorum-loss recovery that the node knows of
-	checking sync.Map // IDs of the nodes that are being asked whether they have rejoined
+	// The recovery field caches, by node ID, the epoch that each node reported for its cluster's last "lsnode
+	// recover". A node that reports this cluster's latest recovery has rejoined.
+	recovery sync.Map
+	// checking holds the IDs of the nodes for which a checkRejoined call is running, so that each node has at
+	// most one.
+	checking sync.Map
 }
 
 func (m *Member) registerRecovered() {
@@ -51,9 +55,10 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined finds out whether a node has rejoined after a quorum-loss recovery excluded it. It asks the
-// node for the epoch of the last recovery that the node knows of, and caches the response. An excluded node's
-// state includes the recovery only after it rejoins, so an epoch equal to this node's proves that it has.
+// checkRejoined finds out whether a former member has come back after "lsnode recover" rebuilt the cluster
+// without it. It asks that node for the latest recovery in its replicated state, and caches the answer. A node
+// that reports this cluster's latest recovery must have rejoined, because that is the only way for the recovery
+// to enter its state.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

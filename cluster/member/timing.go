@@ -75,10 +75,9 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
-// StartTogether is the time allowed for the other nodes to start, counted from this node's own start. For
-// example, a candidate that has not heard from the last primary waits up to that long for it. After a full
-// shutdown, that primary may be the only node with the newest commits.
+// StartTogether is how long a node that has just started allows for the other nodes to start as well.
 //
-// The candidate waits without a limit if it needs a witness for its quorum. A witness stores no data, so that
-// quorum may lack the newest commits.
+// For example, after a power failure, the former primary may be the only node with the newest commits. A node
+// that boots faster therefore waits up to this long for the former primary before it takes over. In a cluster
+// with a witness, a voter that stores no data, that wait can be unlimited.
 const StartTogether = 5 * time.Second

@@ -117,7 +117,9 @@ func (m *Mux) dialWithFallback(ctx context.Context, id, hostport, alpn string) (
 		found <- conn
 	})
 	conn, err := m.dialNode(directCtx, id, hostport, alpn)
-	if fallback.Stop() { // The direct attempt finished before the timer started dialing the cached addresses.
+	// Cached addresses are tried after a short delay. If the dial to hostport ended sooner and failed, try them
+	// now.
+	if fallback.Stop() {
 		if err != nil {
 			conn = m.dialCached(ctx, id, hostport, alpn)
 		}

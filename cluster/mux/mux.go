@@ -243,7 +243,7 @@ func (m *Mux) Dial(ctx context.Context, address, alpn string) (*Conn, error) {
 	return conn, nil
 }
 
-// dial makes one connection attempt with one token.
+// dial makes a single attempt to open a TLS connection to hostport, using the credentials in config.
 func (m *Mux) dial(ctx context.Context, hostport string, config *tls.Config) (*Conn, error) {
 	dialer := net.Dialer{KeepAliveConfig: keepAlive()}
 	raw, err := dialer.DialContext(ctx, "tcp", hostport)

@@ -10,9 +10,9 @@ import (
 // delays measures how late the renewals of the primary's lease are, compared with the renewal interval.
 type delays struct {
 	deadline time.Duration // the latest lease deadline; zero before the first one and for a sole voter
-	timing   lease.Timing  // the lease timing with which the deadline was granted
-	// slow is the longest delay among recent slow renewals of the lease. It starts over when more than one
-	// lease duration passes between two slow renewals.
+	timing   lease.Timing  // duration, margin and renewal interval of the most recently granted lease
+	// slow is how far behind schedule the worst recent lease renewal was. Only renewals that were late enough
+	// to count as slow are included. The value is forgotten after one lease duration without such a renewal.
 	slow   time.Duration
 	slowAt time.Duration // when the last slow renewal completed
 }
@@ -28,8 +28,8 @@ func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration
 	return max(now-sent-current.Renewal, 0), true
 }
 
-// recent returns the longest delay among the recent slow renewals of the lease. It returns zero if no renewal
-// was slow within the last lease duration.
+// recent returns how far behind schedule the worst recent lease renewal was. It returns zero if no renewal
+// within the last lease duration was late enough to count as slow.
 func (d *delays) recent(now time.Duration) time.Duration {
 	if now-d.slowAt > d.timing.Lease {
 		return 0

@@ -24,17 +24,20 @@ import (
 // Both lines can also hold the longest lease duration that this node may grant. That duration rarely changes.
 // When it does, the whole file is replaced.
 const (
-	promiseFile    = "promise.json"
-	promiseVersion = 2 // version 1 was a single object without a checksum
-	// raisedVersion is the file format version used when this node may grant longer leases than it is
-	// configured for. A restarted node must let its earlier grants expire before it supports a candidate. An
-	// older binary would wait only for the configured duration, so this version makes it refuse the file.
+	promiseFile = "promise.json"
+	// promiseVersion is the normal file format: two lines of JSON, each with a checksum. Version 1 had a single
+	// JSON object and no checksum.
+	promiseVersion = 2
+	// raisedVersion marks a promise.json that older binaries must refuse to load. It is used while this node
+	// may grant leases longer than its configured duration. After a restart, an older binary would wait only
+	// for the configured duration, and could help elect a new primary while such a lease is still valid.
 	raisedVersion = 3
 	promiseLine   = 128
 )
 
-// promise is one of the two JSON lines in promise.json. It stores a candidate epoch that this node has accepted
-// and, optionally, the longest lease that the node may grant.
+// promise is one line of promise.json. It holds an epoch below which this node rejects all primaries and,
+// optionally, the longest lease that the node may grant. The file has two such lines that are overwritten in
+// turn, so that a torn write leaves one intact.
 type promise struct {
 	Version int    `json:"version"`
 	Epoch   uint64 `json:"epoch"`
@@ -48,7 +51,7 @@ type promise struct {
 // no duration is stored.
 type record struct {
 	lease  time.Duration
-	raised bool // whether the stored duration exceeds the configured lease duration
+	raised bool // true if the lease field is longer than this node's configured lease duration
 }
 
 func newPromise(epoch uint64, r record) promise {
@@ -67,11 +70,14 @@ func (p promise) record() record { return record{lease: p.Lease, raised: p.Versi
 // promises is the in-memory state of promise.json, the file that stores the highest candidate epoch that this
 // node has accepted. It is not safe for concurrent use.
 type promises struct {
-	path   string
-	lines  [2]uint64 // the epoch stored in each of the file's two lines
+	path string
+	// lines holds the epoch on each line of promise.json. The file has two lines that are overwritten in turn,
+	// so that a torn write leaves one intact.
+	lines  [2]uint64
 	record record
-	// needsRewrite is set if the two lines of promise.json may disagree on the longest lease that this node may
-	// grant. That can happen after a failed write, or after a write by an older binary.
+	// needsRewrite forces the next save of the maximum lease duration to rewrite promise.json, even if the
+	// value is unchanged. The file stores that value twice. A failed write, or a write by an older binary, can
+	// leave the file with a different value than expected.
 	needsRewrite bool
 }
 
@@ -123,8 +129,8 @@ func (p *promises) parse(text []byte) error {
 // highest returns the highest promised epoch.
 func (p *promises) highest() uint64 { return max(p.lines[0], p.lines[1]) }
 
-// storeEpoch durably records a higher epoch, below which this node rejects all primaries. After an error
-// the previous epoch is still durable.
+// storeEpoch saves a new, higher minimum epoch to disk. This node rejects any primary with a lower epoch. A
+// failed write does not damage the epoch that was saved before.
 func (p *promises) storeEpoch(epoch uint64) error {
 	i := 0
 	if p.lines[1] < p.lines[0] {
@@ -143,8 +149,8 @@ func (p *promises) storeEpoch(epoch uint64) error {
 	return nil
 }
 
-// setRecord durably stores the longest lease that this node may grant in promise.json. It skips the write if
-// the value is already stored. After an error the file holds either the old or the new value.
+// setRecord durably updates promise.json with the longest lease duration that this node may grant. It skips the
+// write if the value is already stored. After an error the file holds either the old or the new value.
 func (p *promises) setRecord(r record) error {
 	if r == p.record && !p.needsRewrite {
 		return nil

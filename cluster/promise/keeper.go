@@ -35,11 +35,11 @@ type Keeper struct {
 	// Publish, if set, is called with locks held whenever the lease's deadline changes. Set it before the first
 	// call to SetMembers.
 	//
-	// For a sole voter the deadline is [lease.Forever], even after its term has ended. No other node can become
-	// primary, so its databases may stay writable.
+	// If this node is the only voter, the deadline is [lease.Forever], even after the node stops being primary.
+	// Its databases can safely stay writable, because no other node can take over.
 	Publish func(epoch uint64, deadline time.Duration)
-	// PublishTiming is like Publish, but also receives the lease duration and margin from which the deadline
-	// was computed.
+	// PublishTiming, if set, is called with locks held whenever the lease's expiry time changes. Unlike
+	// Publish, it also receives the lease's duration and safety margin.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
 	// Delayed, if set, is called when a renewal extends the lease, and receives how late that renewal was. It
 	// is not called for a sole voter, for the initial grant, or right after the lease settings have changed. It
@@ -49,12 +49,12 @@ type Keeper struct {
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
 	// voters returns the voters of the newest Raft configuration, committed or not. Its second result is false
-	// once Raft has moved to a new term, because the configuration may then come from another leader. Guarded
-	// by mu.
+	// once the Raft term in which this node became primary has ended. Another leader may then have written the
+	// configuration. Guarded by mu.
 	voters  func() ([]string, bool)
 	members []string // IDs of the nodes that receive lease renewals; guarded by mu
-	// unheardSince is when another voting node last responded, as of the start of this term. HeardOther returns
-	// it until such a node grants a lease renewal. Guarded by mu.
+	// unheardSince is the time of this node's last contact with another voter before it became primary. It
+	// serves as the time of last contact until another voter grants a lease renewal. Guarded by mu.
 	unheardSince time.Duration
 	// archiveIgnored is set while lease grants from the archive, the third voter of a two-host cluster, must
 	// not count toward the quorum. Guarded by mu.
@@ -71,8 +71,9 @@ type Keeper struct {
 // which may be shorter.
 type RenewFunc func(ctx context.Context, node string, length time.Duration) (granted time.Duration, err error)
 
-// NewKeeper returns a Keeper with fixed timing for an epoch of the node with the ID self. Renewals start
-// with Run. The renew function must return nil only if the member has granted the full lease.
+// NewKeeper returns a Keeper that maintains this node's lease as primary in the given epoch, using a fixed
+// lease duration. Once Run is called, the Keeper regularly calls renew with the ID of each node. That function
+// must return nil only if the node has granted the full duration.
 func NewKeeper(epoch uint64, self string, timing lease.Timing, logger *slog.Logger,
 	renew func(context.Context, string) error) *Keeper {
 	return NewAdaptiveKeeper(epoch, self, func() lease.Timing { return timing }, logger,
@@ -92,13 +93,12 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers sets the nodes that receive lease renewals, and the function that supplies the current Raft
-// voters. That function's second result reports whether the list belongs to this primary's Raft term. Once it
-// is false, the lease ends permanently.
+// SetMembers sets the nodes that receive lease renewals, and a function that returns the current Raft voters.
+// The function must return false once this primary's Raft term is over. The lease then ends permanently.
 //
-// The function is called on every lease check, because the Raft configuration can change long before or after
-// the call that requested the change returns. Stale voters would be unsafe: a quorum from two changes ago need
-// not overlap the current one.
+// The Keeper calls the function on every lease check, because Raft can switch to a new set of voters at any
+// moment. A cached list would be unsafe: after two membership changes, an old quorum need not overlap a current
+// one.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
 }
@@ -146,8 +146,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	// granted holds the settings of the lease that this node last granted. If that lease is shorter than
-	// requested, the loop sends renewals more often.
+	// A voter may grant a shorter lease than the primary asks for, and must then be asked more often. This
+	// variable tracks the timing of the voter's latest grant.
 	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
@@ -207,17 +207,18 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// Unheard records how long the other voting nodes had already been unresponsive when this primary's term began.
-// It moves the initial result of [Keeper.HeardOther] back by that time, but by at most one lease duration.
+// Unheard tells a new Keeper how long the other voters had already been unresponsive when this node became
+// primary. Otherwise the Keeper would count their silence only from its own creation. The duration is capped at
+// one lease duration.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised starts counting lease grants from the archive, which is the third voter of a two-host
-// cluster. Call the returned function with the expiry time of each grant. The grants count toward the quorum
-// until [Keeper.Strike] withdraws them.
+// ArchivePromised lets the archive, acting as the third voter of a two-host cluster, count toward the quorum
+// for the primary's lease. It returns a callback. Each time the archive grants the lease, call the callback
+// with the grant's expiry time. Call [Keeper.Strike] to stop counting the archive.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -231,9 +232,11 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike stops counting lease grants from the archive, which is the third voter of a two-host cluster. This can
-// shorten or end the lease immediately. Call it before removing this primary's lease from the archive, because
-// the archive may then vote for another node.
+// Strike removes the archive, acting as the third voter of a two-host cluster, from the voters that uphold the
+// primary's lease. This can shorten or end the lease immediately.
+//
+// Call Strike before telling the archive to release the lease. Once released, the archive is free to vote for
+// another node, so this primary must no longer rely on it.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
