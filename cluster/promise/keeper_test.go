@@ -16,8 +16,9 @@ import (
 // lan is the timing for hosts on a local network.
 var lan = lease.Timing{Renewal: 100 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}
 
-// TestLeaseCountsNewVotersAtOnce checks that a sole voter's unlimited lease ends as soon as the
-// configuration has other voters, although the Keeper is not notified of the change.
+// TestLeaseCountsNewVotersAtOnce checks that a primary's lease depends on new voters as soon as they are added.
+// The primary starts as the only voter, so it holds the lease on its own. Adding two unreachable voters must
+// end the lease immediately.
 func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	var voters atomic.Pointer[[]string]
 	set := func(ids ...string) { voters.Store(&ids) }
@@ -53,9 +54,9 @@ func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	}
 }
 
-// A primary's lease ends permanently as soon as Raft moves to a new term, even if a quorum keeps granting
-// renewals. The list of voters may then come from a newer leader. A quorum of that list proves nothing, because
-// it could include a node that the newer leader added.
+// A primary's lease ends permanently when Raft moves to a new term, even if voters keep renewing it. A newer
+// leader may have changed the set of voters. A majority of the changed set does not prove that this node is
+// still the only primary.
 func TestLeaseEndsWithItsTerm(t *testing.T) {
 	var past atomic.Bool
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)

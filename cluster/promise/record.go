@@ -10,11 +10,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// recordInterval is how often a voter updates the value on disk that limits the length of the leases it grants.
-// The periodic update lowers a limit that is no longer needed, and retries a failed write.
+// recordInterval is how often a voter refreshes the maximum lease duration that it stores on disk. The refresh
+// lowers the maximum once long leases are no longer in use, and retries a failed write.
 const recordInterval = time.Second
 
-// Record returns the longest lease that this voter may promise now.
+// Record returns the longest lease duration that this voter may currently grant to a primary.
 func (v *Voter) Record() time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -36,16 +36,18 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord maintains the value on disk that limits the length of the leases this voter grants, until ctx is
-// done. It updates that limit periodically, and immediately when a renewal requests a longer lease. The floor
-// function returns the lease duration that the node currently uses; the limit never falls below it.
+// KeepRecord keeps this voter's maximum lease duration up to date on disk, until ctx is done. A voter must
+// store a longer duration before granting it, so that it knows how long to wait after a restart.
+//
+// KeepRecord runs periodically, and also when a primary requests more than the maximum. The floor callback
+// returns the lowest value to store.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			// Retry the failed write only after recordInterval. Otherwise every request for a longer lease
-			// would trigger another failing write.
+			// Saving the maximum lease duration failed. Retry only on the timer. Otherwise each request for a
+			// longer lease would wake this loop and cause another failing write.
 			short = nil
 			if !failing {
 				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
@@ -61,9 +63,9 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 	}
 }
 
-// StoreRecord updates the value on disk that limits the length of the leases this voter grants. The new limit
-// covers the floor argument, the configured lease, and every lease that was requested or granted and has not
-// expired. After an error, the lower of the old and the new limit applies.
+// StoreRecord recomputes the longest lease duration that this voter may grant, and saves it to disk. The new
+// maximum is long enough for all leases still in use, and is at least the given floor. If the write fails, the
+// maximum may fall but does not rise.
 func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
@@ -72,8 +74,8 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// Store no duration. It would only tell a restarted voter how long to wait for its earlier grants to
-		// expire, and every built-in timing (lan, medium, wan) waits at least this long anyway.
+		// A restarted voter always waits at least as long as a LAN lease, the shortest built-in lease. A lease
+		// duration this short therefore does not need to be saved.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

@@ -18,11 +18,11 @@ var ErrPromised = errors.New("a higher epoch has been promised")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
-	// changed is notified when a primary reports that it has stopped writing, or when this node's own term as
-	// primary ends. It wakes candidates' requests that are blocked in Ask.
+	// changed wakes the candidates' requests that are waiting for an earlier lease to expire. It is notified
+	// when a primary reports that it has stopped writing, or when this node stops being primary.
 	changed notify.Notifier
-	// recordTooShort is notified when a primary requests a longer lease than the maximum stored on disk, so
-	// that KeepRecord raises that maximum.
+	// recordTooShort is notified when a primary requests a longer lease than this voter may grant. It wakes a
+	// background loop, which raises the voter's maximum lease duration and saves it to disk.
 	recordTooShort notify.Notifier
 	configured     time.Duration // the configured lease duration
 
@@ -46,8 +46,8 @@ func OpenVoter(dataDir string, timing lease.Timing) (*Voter, error) {
 	return &Voter{core: core, saved: saved, configured: timing.Lease}, nil
 }
 
-// Promised returns the highest candidate epoch that [Voter.Ask] has accepted. The node must not accept
-// anything from a lower epoch.
+// Promised returns the highest epoch in which this voter has supported a candidate for primary. The node must
+// reject everything from lower epochs.
 func (v *Voter) Promised() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -68,7 +68,8 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed records that this node's term as primary has ended while some databases may still be writable.
+// Deposed tells the voter that this node is no longer primary, but may have failed to make its databases
+// read-only. Applications might write until the lease expires, so the voter makes candidates wait that long.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())
@@ -76,7 +77,8 @@ func (v *Voter) Deposed() {
 	v.changed.Notify()
 }
 
-// Fenced records a primary's notice that nothing can be written in epoch or any lower one.
+// Fenced tells the voter that writes have stopped permanently in the given epoch and all earlier ones.
+// Candidates then do not have to wait for the leases of those epochs to expire.
 func (v *Voter) Fenced(epoch uint64) {
 	v.mu.Lock()
 	v.core.Fenced(epoch)
@@ -84,21 +86,19 @@ func (v *Voter) Fenced(epoch uint64) {
 	v.changed.Notify()
 }
 
-// FencedUpTo returns the highest epoch in which no primary can write any more, as reported to
-// [Voter.Fenced].
+// FencedUpTo returns the highest epoch whose primary is known to have stopped writing permanently.
 func (v *Voter) FencedUpTo() uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.FencedUpTo()
 }
 
-// Ask blocks until the voter may report its database positions to the candidate for epoch. The newest
-// argument is the epoch of the last primary that the candidate knows of. If Ask returns nil, the promise to
-// reject lower epochs is durable and the response may be sent. The error wraps ErrPromised if a higher epoch
-// has been promised.
+// Ask handles a candidate's request for this voter's support in the given epoch. It blocks until the previous
+// primary has stopped writing or its lease has expired. It then durably promises to reject lower epochs. If the
+// voter already supports a higher epoch, the error wraps ErrPromised.
 //
-// The alone flag skips the wait for earlier leases to expire. It is for a sole voter's own request, since no
-// other node can hold a lease.
+// The caller passes the previous primary's epoch as "newest". A sole voter sets "alone" to skip the wait,
+// because no other node can hold a lease.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()
@@ -127,8 +127,8 @@ func (v *Voter) decide(epoch, newest uint64, alone bool) lease.Decision {
 	return v.core.Ask(clock.Now(), epoch, newest)
 }
 
-// save durably stores the epoch below which this node rejects all primaries, unless the stored epoch is at
-// least as high.
+// save writes to disk this voter's promise to reject all epochs below the given one. It never lowers the stored
+// epoch.
 func (v *Voter) save(epoch uint64) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()

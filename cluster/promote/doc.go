@@ -1,7 +1,7 @@
-// Package promote decides how a candidate becomes primary, given the database positions that a quorum of voters
-// has reported. It chooses the target position from which each database continues, and lists the nodes that
-// have it. It also decides whether to hand the candidacy over to a better node. The decision is a pure function
-// of its input.
+// Package promote decides how a candidate becomes primary. Its input is the database positions that a quorum of
+// voters has reported. For each database, it chooses a target: the position that the candidate must reach
+// before it accepts writes. It also decides whether a better node should be the candidate instead. The decision
+// is a pure function of its input.
 //
 //	answers ──▶ positions on the timeline ──▶ most advanced per database ──▶ Target
 //	                                          └─▶ a better candidate exists ──▶ hand over
@@ -14,6 +14,6 @@
 //   - A position that is off the timeline is ignored, and an empty replica never wins over one with data.
 //   - Preferences (priority, declining promotion) affect only which node becomes primary, never the position.
 //     Priority causes a hand-over only if both nodes are at the target of every database.
-//   - A node whose disk is full hands over to an eligible node that has free space ([Merit]). It does not hand
-//     back to the primary that has just chosen it.
+//   - A candidate whose disk is full hands over to an eligible node that has free space ([Merit]). During a
+//     switchover, a full disk is no reason to hand the role back to the outgoing primary.
 package promote

@@ -4,10 +4,8 @@ import "testing"
 
 func (a Answer) full() Answer { a.Full = true; return a }
 
-// TestChooseAvoidsFullDisks checks that a node with free disk space is preferred as primary. A candidate whose
-// disk is full yields to an eligible node with free space. After a switchover, however, it does not yield back
-// to the previous primary. A node whose disk is full replaces a candidate with free space only if that
-// candidate declines promotion.
+// TestChooseAvoidsFullDisks checks that a node with free disk space is preferred as primary, even over nodes
+// with a higher priority or newer data. It also covers the cases in which no suitable node has free space.
 func TestChooseAvoidsFullDisks(t *testing.T) {
 	a, b, c := answer("a", pos(3, 20)), answer("b", pos(3, 20)), answer("c", pos(3, 20))
 	for name, tt := range map[string]struct {

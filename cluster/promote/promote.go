@@ -33,15 +33,16 @@ type Answer struct {
 // Target is the position to which a candidate must advance a database before it becomes primary.
 type Target struct {
 	Position state.Position // zero if no responding voter has a usable commit
-	// From lists the IDs of the responding voters whose logs end at Position. This node comes first if it is
-	// one of them.
+	// From lists the IDs of the voters that reported being at Position. The candidate itself comes first if it
+	// is among them.
 	From []string
 }
 
 // Plan is a candidate's next step. If HandOver is set, the candidate transfers Raft leadership to that node.
 // Otherwise it brings each database up to its position in Targets and becomes primary.
 type Plan struct {
-	HandOver string // ID of the node that should be the candidate instead
+	// HandOver is the ID of a node that should become primary instead of this node, or empty.
+	HandOver string
 	Reason   string // the reason for the hand-over, for the log
 	Targets  map[string]Target
 }
@@ -56,9 +57,8 @@ type Input struct {
 	// Chosen is true if the previous primary picked this node as its successor in a switchover. This node then
 	// stays the candidate even if another node has a higher priority.
 	Chosen bool
-	// Former is the ID of the previous primary. A candidate whose disk is full normally yields to a node with
-	// free space. After a switchover it does not yield to Former for that reason, because Former may be
-	// shutting down.
+	// Former is the ID of the previous primary. That node may be shutting down after a switchover. Its
+	// successor therefore does not hand the role back just because the successor's own disk is full.
 	Former string
 	// Excluded lists the nodes that must not be chosen as the next candidate, for example because they failed
 	// to become primary after an earlier leadership transfer.
@@ -142,12 +142,11 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// betterCandidate returns a node that should be the candidate instead of this node, and the reason. It returns
+// betterCandidate returns a node that should become primary instead of this node, and the reason. It returns
 // empty strings if there is none.
 //
-// The other node must normally have the newest commits of every database. A node that lacks some might find
-// this node the better candidate and transfer leadership straight back. That requirement is waived if this node
-// declines promotion or its disk is full.
+// Normally it picks only a fully up-to-date node, because a lagging node might hand leadership straight back.
+// It accepts a lagging node if this node declines promotion or has a full disk.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}
@@ -194,8 +193,8 @@ func (in Input) countBehind(a Answer, targets map[string]Target) int {
 	return n
 }
 
-// needsFullCopy reports whether a node would have to fetch a whole database, because it has no usable commit of
-// a database that another node has.
+// needsFullCopy reports whether a node would have to download an entire database before it could become
+// primary. That happens if its replica is empty or has diverged, while another voter has valid data.
 func (in Input) needsFullCopy(a Answer, targets map[string]Target) bool {
 	for db, t := range targets {
 		if !t.Position.IsZero() && in.position(db, a).IsZero() {

@@ -39,8 +39,8 @@ var line = state.Line{Terms: []state.Term{
 	{Epoch: 3, Start: map[string]state.Position{"app": pos(1, 10), "log": pos(2, 7)}},
 }}
 
-// TestChosenStays checks that the target of a switchover does not yield to a higher priority, but does hand
-// over if it has no data or declines promotion.
+// TestChosenStays checks that the target of a switchover remains the candidate, even if another node has a
+// higher priority. The target gives way if it has no data or declines promotion.
 func TestChosenStays(t *testing.T) {
 	for name, tt := range map[string]struct {
 		self Answer

@@ -12,9 +12,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust takes the next step toward adding or removing the archive as the third voter of a two-host cluster.
-// The primary calls it each time it reviews the set of voters. The ready argument lists the members that could
-// become voters now. If the done result is true, the caller must leave the voters alone until its next review.
+// Adjust adds or removes the archive as the third voter of a two-host cluster, as needed. The primary calls it
+// periodically, passing all Raft members and the non-voters that are ready to become voters. A true result
+// tells the caller to make no voter changes of its own this time.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -31,9 +31,9 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		// voter for now.
 		return true, nil
 	}
-	// The archive is not a Raft voter, but the replicated state may still list it as one, for example after an
-	// interrupted removal. Delete that entry if archive voting is disabled, if the number of hosts that can
-	// vote is not two, or if this node cannot use the voter's state in the archive.
+	// At this point the Raft configuration does not include the archive. The replicated state may still have an
+	// entry for it, left by an unfinished attempt to add or remove it. Delete that entry if it is no longer
+	// needed or usable.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -56,8 +56,8 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// archiveRetryInterval is the minimum time between attempts to make the archive a voter. It also limits how
-// often the primary asks the second host whether that host can still use the archive as a voter.
+// archiveRetryInterval is how long the primary waits after a failed attempt to make the archive a voter. It is
+// also the minimum time between checks that the follower can still use the archive's vote.
 const archiveRetryInterval = 5 * time.Second
 
 // addArchiveVoter makes the archive the third voter of a two-host cluster.
@@ -103,15 +103,16 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	// Keep Raft from contacting the archive during the change. The new Raft configuration can then commit only
-	// once the other host has stored it.
+	// Keep Raft from contacting the archive while it is added as a voter. The change then needs both hosts to
+	// commit, which ensures that both know about the new voter.
 	t.vote.muted.Store(true)
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")
 		defer t.voters.Expect(voters)()
-		// Before the archive becomes the third voter, wait until both hosts have every acknowledged commit. The
-		// new voter starts with no commits, so it and a lagging host would form a quorum that lacks some.
+		// Wait until both hosts have every acknowledged commit. The archive joins as a third voter with no
+		// commits. Together with a lagging host, it could otherwise elect a primary that is missing
+		// acknowledged data.
 		if err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.MajorityOf(voters) }); err != nil {
 			return err
 		}
@@ -126,7 +127,8 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 	return nil
 }
 
-// otherHosts returns the IDs of the given hosts, except this node, followed by those of the ready members.
+// otherHosts returns the IDs of the other nodes that vote or are about to. The arguments are the currently
+// voting hosts and the members that are ready to become voters.
 func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
@@ -167,11 +169,11 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord reports whether the second host of a two-host cluster can no longer use the archive as a
-// voter. That happens if the object that holds the voter's state is missing or was replaced.
+// otherHostLostRecord asks the follower in a two-host cluster whether it has lost the use of the archive's
+// vote. The archive is the third voter, and its vote is unusable if its stored state was deleted or replaced.
 //
-// It asks that host at most once per archiveRetryInterval, and only while all hosts are reachable. Without a
-// response it returns false.
+// The request is sent at most once per archiveRetryInterval, and only while all hosts are reachable. Without a
+// response, the result is false.
 func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
 	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false

@@ -11,8 +11,7 @@ import (
 // host can use the archive as the third voter.
 type otherHostRequest struct {
 	ID string `json:"id,omitempty"`
-	// Sign asks the receiver to prove its access to the archive, by rewriting the object that holds the
-	// archive's state as a voter.
+	// Sign asks the receiving host to make a test write to the archive, to prove that it has access.
 	Sign bool `json:"sign,omitempty"`
 }
 
@@ -20,14 +19,14 @@ type otherHostResponse struct {
 	// Lost is set if the responding host cannot use the archive as a voter. The object that holds the voter's
 	// state is missing, was replaced, or is in a different archive.
 	Lost bool `json:"lost,omitempty"`
-	// Mark identifies the test write that the responding host made to the archive. The primary reads it back to
-	// verify that both hosts use the same archive.
+	// Mark identifies a test write that the follower made to the archive. The primary looks for that write in
+	// its own archive, to verify that the two nodes use the same store.
 	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost responds when the primary checks whether this host can use the archive as the third voter. If
-// r.Sign is set, it rewrites the object that holds the voter's state, so that the primary can read the write
-// back. Otherwise it reports whether this host has found that object missing or unusable.
+// handleOtherHost serves the primary's check that this host can use the archive as a third voter. If the
+// request asks for a test write, this host makes one, so that the primary can verify that they share an
+// archive. Otherwise the response says whether this host has found the archive's vote unusable.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil

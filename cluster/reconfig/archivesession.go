@@ -14,11 +14,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is the minimum time that the primary keeps renewing its lease through the archive after it last
-// needed the archive's vote. It also delays the retry if removing the lease from the archive fails.
+// releaseDelay is how long a primary keeps the archive's vote after it last needed it. In a two-host cluster,
+// the archive is a third voter that stands in for an unreachable follower. A failed attempt to give up that
+// vote is retried after the same delay.
 const releaseDelay = 3 * time.Second
 
-// ArchiveSessionConfig identifies the primary's term for an [ArchiveSession].
+// ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
+// primary that runs it.
 type ArchiveSessionConfig struct {
 	Epoch  uint64
 	Term   uint64 // the Raft term
@@ -40,23 +42,23 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// began is set by Begin, once this node is primary. As a voter, the archive stores the latest commits,
-	// possibly those of an earlier primary. This node may overwrite them only once began is set, because it
-	// then has every acknowledged commit.
+	// began is set once this node is primary and has every acknowledged commit. Before that, the node must not
+	// overwrite the commits that an earlier primary left in the archive.
 	began atomic.Bool
-	// demand counts the pending requests to use the archive's vote. While it is positive, the primary renews
-	// its lease through the archive even if the other host responds.
+	// demand counts the operations that currently need the archive to act as a third voter. Normally the
+	// primary uses the archive's vote only when the follower is unreachable. A positive count forces its use.
 	demand atomic.Int32
 	// mayHoldClaim is set from just before this primary first writes its lease to the archive until the lease
 	// is known to be removed from there.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
-	// lastHostCheck is when the primary last asked the other host whether it can still use the archive as a
-	// voter. Only Adjust uses it.
+	// lastHostCheck is when the primary last checked that the follower can still use the archive's vote. It
+	// limits the rate of those checks, and is used only by Adjust.
 	lastHostCheck time.Time
 }
 
-// NewSession returns the session for a new term. Call it before [Voters.Within].
+// NewSession returns an [ArchiveSession], which manages the archive's vote while this node is primary. It also
+// attaches the session to config.Voters, so call it before membership changes are enabled with [Voters.Within].
 func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	t := &ArchiveSession{vote: a, member: a.member, logger: a.logger, epoch: config.Epoch, term: config.Term,
 		keeper: config.Keeper, voters: config.Voters, copies: config.Copies}
@@ -72,23 +74,28 @@ func (t *ArchiveSession) Begin() { t.began.Store(true) }
 // two-host cluster. It is true from just before the first such write until the lease is known to be removed.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
-// claimState is the state of the loop that renews the primary's lease through the archive
-// ([ArchiveSession.Keep]). Only that loop's goroutine uses it.
+// claimState is the private state of the loop in [ArchiveSession.Keep]. When the follower of a two-host cluster
+// is unreachable, that loop gets the archive's vote by writing the primary's lease to the object store.
 type claimState struct {
 	t *ArchiveSession
-	// v gives access to the archive as a voter. It is nil if the archive does not vote, or if this node cannot
-	// use the voter's state in the archive.
-	v      *archivevoter.Voter
-	claims bool // this primary is renewing its lease through the archive
-	// lastNeeded is when the primary last needed the archive's vote, or zero if it never did. A failed attempt
-	// to remove the lease from the archive also sets it, to delay the retry.
+	// v is the client for the archive's voting state in the object store. It is nil if the archive is not a
+	// voter, or if this node cannot use that state.
+	v *archivevoter.Voter
+	// claims is true while this primary regularly writes its lease to the archive, in order to count the
+	// archive's vote.
+	claims bool
+	// lastNeeded is when the primary last needed the archive's vote, or zero if it never did. The primary gives
+	// up the vote no sooner than releaseDelay after this time. A failed attempt resets the time, which delays
+	// the retry.
 	lastNeeded time.Duration
 }
 
-// Keep renews the primary's lease through the archive, which is the third voter of a two-host cluster, until
-// ctx is done. It does so only when necessary: when the second host stops granting renewals, or when a caller
-// needs the archive's vote. After the second host is back and has caught up, Keep removes the lease from the
-// archive. Renewals between the hosts continue independently.
+// Keep maintains the primary's lease when the follower of a two-host cluster is unreachable. It runs until ctx
+// is done.
+//
+// The archive is the cluster's third voter, and the primary gets its vote by regularly writing the lease to the
+// object store. Keep starts those writes when the follower stops granting renewals, or when another method
+// requests them. Once the follower is back and has caught up, Keep removes the lease from the store.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -114,10 +121,10 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// step runs one iteration of the loop that renews the primary's lease through the archive. As a voter, the
-// archive grants the lease by storing it in an object. step writes, renews or removes that lease as needed, and
-// returns the time until the next iteration. The quiet argument is the time since another host last granted a
-// renewal.
+// step decides whether the primary needs the archive's vote, and returns how long to wait before the next
+// check. The vote is needed mainly when the follower has been silent for too long; the duration argument is the
+// length of that silence. step writes the primary's lease to the archive to get the vote, and removes the lease
+// to give the vote up.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -136,9 +143,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// This node is still a candidate, so it needs no separate write to store its lease in the archive. Raft
-		// is about to write the log entry that makes this node primary to the archive, and that write stores
-		// the lease too.
+		// This node is still a candidate. Raft is about to replicate its promotion to the archive, and that
+		// write also renews the lease. No separate write is needed.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -156,9 +162,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 	return silent / 8
 }
 
-// renew extends this primary's lease by writing to the archive, which acts as a voter. Other writes, such as
-// Raft replication to the archive, also extend the lease. If one of them does so while renew waits its turn,
-// renew skips its own write.
+// renew extends this primary's lease by writing it to the archive, the third voter of a two-host cluster.
+// Writes to the archive are queued, and Raft's writes also extend the lease. renew skips its own write if an
+// earlier one in the queue has already done the job.
 func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -179,8 +185,8 @@ func (h *claimState) release(ctx context.Context) {
 		h.t.mayHoldClaim.Store(false)
 		return
 	}
-	// The lease may still be in the archive. Resetting lastNeeded postpones the next attempt to remove it by
-	// releaseDelay.
+	// Giving up the archive's vote failed. Restart the releaseDelay countdown, so that the next attempt is not
+	// immediate.
 	h.lastNeeded = clock.Now()
 }
 
@@ -205,8 +211,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 		return nil
 	}
 	t.demand.Add(1)
-	// Force lease renewals through the archive only for a limited time. By then the caller should have removed
-	// the member from the cluster, or failed to.
+	// Release the demand for the archive's vote after a fixed time. It is needed only until the pending removal
+	// of a member has succeeded or failed.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -214,8 +220,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the commits that the archive should store in its role as a voter: those that regular
-// archiving has not uploaded yet. Until Begin is called it returns nil, which leaves the stored commits
+// heldNow returns the recent commits that are not archived yet, so that the archive can store them in its role
+// as a voter. While this node is only a candidate, heldNow returns nil, which leaves the stored commits
 // unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
@@ -230,13 +236,13 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until this primary needs the archive, the third voter of a two-host cluster, to
-// acknowledge commits. It also waits until the object store's rate limit allows another write. Afterwards
-// [ArchiveVoter.Held] returns the commits that the archive has acknowledged. AwaitNeeded fails if this node
-// cannot use the archive as a voter.
+// AwaitNeeded blocks until the primary must rely on the archive to acknowledge commits. In a two-host cluster,
+// the archive is a third voter that stands in for an unreachable follower. If the follower is reachable but too
+// slow, the caller can force the switch by canceling the second context.
 //
-// The archive is needed when the other host does not respond. The caller can also force its use by canceling
-// the second context (urgent). It does so if the other host responds but does not accept commits.
+// AwaitNeeded also waits until the object store's rate limit allows another write. Afterwards,
+// [ArchiveVoter.Held] returns the commits that the archive has acknowledged. AwaitNeeded fails if the archive's
+// vote is unavailable.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -261,12 +267,12 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold makes the archive, the third voter of a two-host cluster, acknowledge this primary's latest commits. One
-// write stores the commits that are not archived yet ([Archive.Held]) and renews the lease. Hold returns the
-// stored commits, which every later primary will have.
+// Hold makes this primary's latest commits durable without the follower, by writing them to the archive, the
+// third voter of a two-host cluster. The same write renews the lease. Hold returns the stored commits, which
+// every later primary will have.
 //
-// The callback reports whether the commits that are already stored are sufficient. If they are, and the archive
-// already has this primary's lease, Hold can skip the write.
+// The callback lets Hold avoid a redundant write. It reports whether the archive already has all the commits
+// that the caller is waiting for.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

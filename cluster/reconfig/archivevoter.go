@@ -20,9 +20,9 @@ import (
 // process: its state is one record in the object store (package archivevoter). Implementations must be safe for
 // concurrent use.
 type Archive interface {
-	// Place identifies the object store that this node is configured with. When the archive acts as a Raft
-	// voter, its state is a record in one store. A node uses that record only in the original store, because a
-	// copy in another store may be outdated.
+	// Place returns a string that identifies this node's configured object store. The node uses it to notice
+	// that the archive has moved. The archive's voting state must not be used after a move, because the copy
+	// may be outdated.
 	Place() string
 	// Open returns the object store in which the archive, acting as a Raft voter, keeps its state. An error
 	// explains why the archive cannot vote, permanently or for now.
@@ -31,9 +31,9 @@ type Archive interface {
 	// already contain every database that has commits. As a voter, the archive then needs to store only the
 	// later commits.
 	Ready() error
-	// Held returns the unarchived commits that the archive, acting as a Raft voter, should store while this
-	// node is primary. Its argument is the set of commits stored so far. The result must reach at least the
-	// same position in every database. Held must not block.
+	// Held returns the recent commits that are not archived yet, so that the archive can store them in its role
+	// as a voter. The result replaces the previously stored commits, which are passed as the argument. No
+	// database may move backward as a result. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
 	// Drop deletes everything that the archive stored while it acted as the Raft voter with the given ID.
 	Drop(ctx context.Context, id string) error
@@ -58,16 +58,16 @@ type ArchiveVoter struct {
 	config ArchiveConfig
 	logger *slog.Logger
 
-	// muted is set while this node adds the archive to the Raft configuration. Raft must not send requests to
-	// the archive until the other host has the new configuration.
+	// muted stops Raft from sending requests to the archive, the third voter of a two-host cluster. It is set
+	// while that voter is being added, so that the change can commit only if both hosts have stored it.
 	muted atomic.Bool
 
 	mu sync.Mutex
 	// voter reads and writes the state that the archive keeps as a Raft voter. It is nil if this node knows of
 	// no such state or cannot use it. Guarded by mu.
 	voter *archivevoter.Voter
-	// saved is what this node has stored in its data directory about the archive's role as a voter. Guarded by
-	// mu.
+	// saved is a copy of this node's voter.json file. It holds the ID, key and store location that the node
+	// needs to use the archive's vote. Guarded by mu.
 	saved archivevoter.Saved
 	// moved is set if this node's archive location has changed since the archive was set up as a Raft voter.
 	// Guarded by mu.
@@ -89,9 +89,9 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// adopt sets up access to the archive voter (an object store that casts the third vote) from its saved
-// identity. It leaves a.voter nil if the identity is empty or this node has no archive. It does the same if the
-// voter's stored state is marked as lost or is in a different store.
+// adopt creates the client through which this node uses the archive's vote, from the details saved in the data
+// directory. It leaves the client nil if the vote is unusable, for example because the archive has moved to
+// another store.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -151,8 +151,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// voting returns the handle through which this node acts for the archive as a Raft voter. It returns nil if the
-// archive is not a voter in the Raft configuration, or if this node has no such handle.
+// voting returns the client for the archive's voting state in the object store. It returns nil if the archive
+// is not currently a Raft voter, or if this node cannot use that state.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -188,16 +188,17 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run maintains this node's use of the archive voter (an object store that casts the third vote) until ctx is
-// done. Once per second, it passes the current voter to Raft and updates the voter's saved state in the data
-// directory.
+// Run does the periodic upkeep for the archive's role as a third voter, until ctx is done. The archive can be
+// added or removed as a voter at any time. Once per second, Run therefore updates Raft's connection to the
+// archive and this node's voter.json file.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		// Check that the archive still holds this voter's state. One conclusive read per voter ID is enough.
+		// Each time the archive becomes a voter, check once that its voting state still exists in the store.
+		// Retry on the next iteration if the read gives no definite answer.
 		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
@@ -219,10 +220,10 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 // maxNumberLag.
 const maxNumberLag = 100
 
-// persist updates this node's file about the archive voter (an object store that casts the third vote). It
-// saves the sequence number of the voter's state when first known, and then whenever it has grown by
-// maxNumberLag. It also saves whether that state was deleted or rolled back. It deletes the file once the
-// cluster no longer has that voter.
+// persist updates voter.json, this node's file about the archive's role as a third voter. The archive's voting
+// state has a sequence number, which persist saves occasionally so that a rollback can be detected after a
+// restart. persist also records whether that state has been lost. It deletes the file once the cluster has
+// removed that voter.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -243,8 +244,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// Log the loss of the archive's voting state as an error only if the archive is already a Raft voter. A
-	// failure to add it as a voter is logged by setObstacle.
+	// The archive's voting state can also be lost while the archive is still being added as a voter. Do not log
+	// an error in that case, because the primary logs the failed addition.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -271,12 +272,12 @@ func (a *ArchiveVoter) lost(id string) bool {
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask requests the database positions of the archive voter (an object store that casts the third vote). The
-// caller is a candidate for primary in the given Raft term and epoch.
+// Ask requests the database positions stored in the archive, the third voter of a two-host cluster. The caller
+// is a candidate for primary.
 //
-// Ask first blocks on its channel argument, which the caller closes once this node's databases reject writes.
-// While the other host is responsive, Ask then waits up to hostResponseWait. If that host reports its positions
-// in time, the archive's are not needed.
+// The request can cancel this node's earlier lease, so the node's databases must be read-only first. Ask waits
+// for the caller to signal that by closing the channel. If the other host is reachable, Ask also gives it up to
+// hostResponseWait to respond first, which makes the request unnecessary.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -309,9 +310,9 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 // positions. After that, the candidate requests the positions from the archive, which is the third voter.
 const hostResponseWait = 3 * time.Second
 
-// Quiet is used in a two-host cluster in which the archive is the third voter. It reports whether the archive's
-// voting state shows that the other host neither holds the lease nor is being elected. A host calls it when it
-// stops hearing from the primary. It returns false if that state cannot be read.
+// Quiet checks the archive for signs that the other host of a two-host cluster is active. A host calls it
+// before starting an election. The result is false if the other host holds the lease in the archive, if that
+// host has just been elected, or if the check fails.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -323,9 +324,9 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the unarchived commits that the archive stores as a Raft voter, as this node last saw them. It
-// returns nil unless the archive's voting state is from the current Raft term. Call it on the Raft leader,
-// either during its promotion to primary or while it depends on the archive's vote.
+// Held returns the recent commits that a primary has stored in the archive in place of an unreachable follower.
+// The result comes from this node's cache, and is nil if the cache is not from the current Raft term. Call Held
+// only on the Raft leader, during its promotion or while it depends on the archive's vote.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -342,14 +343,15 @@ type ArchiveStatus struct {
 	// Needed is true if this node is primary and may depend on the archive's vote to hold its lease and
 	// acknowledge commits.
 	Needed bool
-	Silent time.Duration // how long requests to the store have been pending or failing; otherwise 0
-	// Err explains why the archive is not a voter, or why this node cannot use its vote. Otherwise it is the
-	// error of the last request to the object store, if any.
+	// Silent is how long requests to the object store have been pending or failing. It is zero if none are.
+	Silent time.Duration
+	// Err is the current problem with the archive's vote, if any. It can be a reason why the archive cannot
+	// vote, or the error of the last request to the object store.
 	Err error
 }
 
-// Status returns the current status of the archive as a Raft voter. Pass true if this node is primary and may
-// depend on the archive's vote to hold its lease and acknowledge commits.
+// Status returns the current status of the archive as a Raft voter. The argument says whether this node is a
+// primary that may depend on the archive's vote. It affects only [ArchiveStatus.Needed].
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}

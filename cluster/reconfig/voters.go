@@ -25,9 +25,8 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect makes syncs (requests to make commits durable on a quorum) also wait for the given nodes. It skips
-	// nodes that are down or do not keep up with replication. The effect lasts until release is called, which
-	// may be done more than once.
+	// Expect delays the acknowledgement of commits until the given nodes have them, in addition to a quorum.
+	// Nodes that are down or far behind are ignored. Call release to end the delay. Calling it twice is safe.
 	Expect(nodes []string) (release func())
 }
 
@@ -52,13 +51,14 @@ type Voters struct {
 	timing  member.Timing
 	logger  *slog.Logger
 
-	termCtx context.Context // done once membership changes are no longer allowed; set by Within
-	mu      sync.Mutex      // held during a membership change
+	// termCtx is canceled when this primary must stop changing the membership. [Voters.Within] sets it.
+	termCtx context.Context
+	mu      sync.Mutex // held during a membership change
 	// leaving is set while this node hands over the primary role. A cluster with two voters normally demotes
 	// the follower to a non-voter. That must not happen during a handover.
 	leaving atomic.Bool
-	// lastCatchUp is when commit acknowledgements were last delayed so that lagging non-voters could catch up.
-	// Only Run's goroutine uses it.
+	// lastCatchUp is when the primary last slowed down its clients so that lagging nodes could catch up and
+	// become voters. It limits how often that happens. Only Run's goroutine uses it.
 	lastCatchUp time.Time
 }
 
@@ -66,8 +66,8 @@ type Voters struct {
 // cluster's current timing level.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
-// New returns the Voters of a term. It passes the current Raft members to config.Keeper, which renews the
-// primary's lease with them.
+// New returns a [Voters], which manages the cluster's membership for one term of a primary. It also tells the
+// lease keeper which members to request lease renewals from.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
 		logger: config.Logger}
@@ -75,7 +75,8 @@ func New(m *member.Member, config Config) *Voters {
 	return vs
 }
 
-// Within allows membership changes until ctx is done, which must happen before the term ends.
+// Within enables membership changes until ctx is done. The caller must cancel ctx before this node stops being
+// primary.
 func (vs *Voters) Within(ctx context.Context) { vs.termCtx = ctx }
 
 // Done returns a channel that is closed once no more membership changes are allowed.
@@ -88,23 +89,24 @@ func (vs *Voters) Settle() (resume func()) {
 	return vs.mu.Unlock
 }
 
-// Leave marks this node as handing over the primary role, until the returned function is called. A cluster with
-// two voters normally demotes the follower to a non-voter, but not during a handover.
+// Leave records that this node is handing the primary role to another node. Until the returned function is
+// called, the primary suspends most automatic voter changes. Those could otherwise take the vote away from its
+// successor.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
 }
 
-// Leaving reports whether this node is handing over its role; see [Voters.Leave].
+// Leaving reports whether this node is handing the primary role to another node.
 func (vs *Voters) Leaving() bool { return vs.leaving.Load() }
 
-// Change runs the given callback to change the Raft membership, one change at a time. Afterwards it updates the
-// set of members with which the lease is renewed. It returns [member.ErrNoPrimary] if the term has ended or the
+// Change runs a callback that changes the Raft membership. Only one change runs at a time. Afterwards, lease
+// renewals go to the new set of members. Change returns [member.ErrNoPrimary] if the term has ended or the
 // lease has expired.
 //
-// The callback receives a context that is canceled when the term ends, and the log index of the current Raft
-// configuration (0 if unknown). It must pass that index to Raft. Raft rejects the change if the configuration
-// is no longer the one at a nonzero index.
+// The callback's context is canceled when the term ends. The callback also receives the log index of the
+// current Raft configuration, and must pass it on to Raft. Raft then rejects the change if the configuration
+// has changed in the meantime. The index is 0 if unknown, which disables that check.
 func (vs *Voters) Change(ctx context.Context, do func(ctx context.Context, since uint64) error) error {
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
@@ -174,12 +176,12 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf checks that the given voters can safely become the Raft configuration. Every quorum must include a
-// voter that has all acknowledged commits. [state.Caught] computes how many such voters that takes. If there
-// are too few, the error wraps [member.ErrNotCaughtUp].
+// MajorityOf checks that switching to the given set of voters cannot lose data. Every possible quorum of the
+// set must include a node that has every acknowledged commit. If too few nodes have caught up, the error wraps
+// [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// Check only the hosts, not the archive voter (an object store that casts the third vote). Every quorum
-	// includes a host, so caught-up hosts are enough to preserve all commits.
+	// The archive can be a third voter beside two hosts, but leave it out of this check. It cannot form a
+	// quorum alone. If the hosts are caught up, every quorum therefore includes a node with all commits.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	var behind []string
@@ -325,9 +327,9 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// Expect makes the primary wait for the given nodes, in addition to a quorum, before it acknowledges commits;
-// see [Copies.Expect]. The effect ends when release is called or after [ExpectAtMost]. A node that dies
-// meanwhile thus cannot block acknowledgements for long.
+// Expect lets lagging nodes catch up before a membership change. It makes the primary wait for those nodes, in
+// addition to a quorum, before acknowledging commits. The waiting ends when release is called. It also ends
+// after [ExpectAtMost], so that a node that dies cannot block clients for long.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
 	timer := time.AfterFunc(ExpectAtMost, end)
@@ -342,13 +344,14 @@ const (
 	// voters. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
-	// ExpectAtMost limits how long the primary delays commit acknowledgements for nodes beyond a quorum. It
-	// delays them so that those nodes can catch up before a membership change.
+	// ExpectAtMost limits how long the primary slows down its clients to let lagging nodes catch up before a
+	// membership change.
 	ExpectAtMost = time.Second
 )
 
-// ready returns the members with databases that can become voters now, and the IDs of those that could once
-// they have caught up.
+// ready finds the non-voters that are eligible for a vote. It returns the members that have caught up, and
+// separately the IDs of those that are still lagging. Witnesses, configured read replicas and unreachable nodes
+// are left out.
 func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, others []string) {
 	nodes := vs.member.State().Nodes
 	for _, m := range members {
@@ -409,7 +412,8 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
-		// Skip the archive if it is a voter. ArchiveSession renews the lease with the archive separately.
+		// Request lease renewals only from real nodes. The archive can also be a Raft voter, but
+		// [ArchiveSession] handles its renewals.
 		if !archivevoter.Is(m.ID) {
 			all = append(all, m.ID)
 		}
@@ -417,15 +421,14 @@ func (vs *Voters) refresh() {
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters that count toward a quorum for the lease and for commits. These are the voters of
-// the newest Raft configuration, committed or not.
+// Counting returns the voters that count toward a quorum for the lease and for commits. They come from the
+// newest Raft configuration, even if it is not committed yet.
 //
-// The ok result is false once the Raft term differs from the one in which this primary was elected. The
-// configuration may then come from a later leader. Its voters may have discarded this primary's commits, so
-// their earlier acknowledgements prove nothing.
+// The second result is false once a newer Raft term has started. A newer leader may have changed the voters and
+// discarded this primary's commits. The caller must then stop counting quorums.
 func (vs *Voters) Counting() (ids []string, ok bool) {
-	// Read the voters before the Raft term. Raft learns of a later term before it receives that term's entries,
-	// so an unchanged term proves that the voters did not come from a later leader.
+	// The order of these two reads matters. A newer leader raises this node's Raft term before it can change
+	// the voters. Checking the term last therefore detects any voter list that came from a newer leader.
 	ids = vs.member.Raft.Voters()
 	return ids, vs.member.Raft.Status().Term == vs.term
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile is a file in the data directory. It records that the archive shows a quorum-loss recovery ("lsnode
-// recover") that excluded this node. If "lsnode recover" is later run on this node, it chooses a higher epoch
-// than the recorded one, so that the archive accepts this node's commits.
+// missedFile is the file in which a node notes that "lsnode recover" was run on another host. The node learns
+// of that recovery from the archive. A later "lsnode recover" on this node uses the file to choose an even
+// higher epoch, so that the archive accepts its commits.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1

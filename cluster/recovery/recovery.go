@@ -111,7 +111,8 @@ func (r *Recovery) Voters() []string { return member.VotersBut(r.members, "") }
 // state.
 func (r *Recovery) Promised() uint64 { return max(r.promised, r.state.Epoch) }
 
-// CallParts calls a method of another member.
+// CallParts makes an RPC to another member. If the response is streamed, the callback receives each part as it
+// arrives.
 func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, part func([]byte), out any) error {
 	n, ok := r.state.Nodes[node]
 	if !ok {

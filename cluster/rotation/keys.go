@@ -27,8 +27,9 @@ const methodTokens = "cluster.tokens"
 const (
 	// drainPollInterval is how often to check for connections that still use the old token.
 	drainPollInterval = 50 * time.Millisecond
-	// drainGrace is how long connections that clients reopen automatically may keep using the old token during
-	// a rotation, to finish their requests. It applies to Raft, gossip and the protocols in Config.Restartable.
+	// drainGrace is how long a token rotation lets requests finish before it closes connections that use the
+	// old token. This short limit applies only to clients that reconnect automatically: Raft, gossip and the
+	// protocols in Config.Restartable.
 	drainGrace = 500 * time.Millisecond
 	// drainLimit is how long a token rotation waits for this node's connections to stop using the old token.
 	// The remaining ones are then closed. It matches the longest RPC timeout.
@@ -39,26 +40,28 @@ const (
 type Config struct {
 	DataDir string
 	Token   secure.Token // the configured token; defaults to the one in the data directory
-	// Rekeyed, CloseIdle and Restartable are documented on the fields of the same names in package cluster's
-	// Config.
+	// The next three fields support token rotation. Rekeyed, if set, is called when the accepted tokens change.
+	// CloseIdle, if set, closes idle connections so that they are reopened with the new token. Restartable
+	// lists the protocols whose connections may be closed at any time.
 	Rekeyed     func(tokens []secure.Token)
 	CloseIdle   func()
 	Restartable []string
 	Logger      *slog.Logger
 }
 
-// Keys holds this node's tokens and performs its part of a rotation. Call Load first, then Run. The other
-// methods may be called at any time after Load.
+// Keys manages this node's copy of the cluster token, the shared secret with which nodes authenticate each
+// other. When the cluster replaces its token, Keys switches this node to the new one. Call Load first, then
+// Run. The other methods may be called at any time after Load.
 type Keys struct {
 	member *member.Member
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// held is this node's token rotation state, as stored in the data directory. It includes the last completed
-	// step and the extra tokens accepted from peers. After Load, only Run's goroutine uses it.
+	// held is this node's progress in replacing the cluster token, as saved in the data directory. After Load,
+	// only Run's goroutine uses it.
 	held secure.Held
-	// given is set if Load saved the configured token to the data directory before this node belonged to a
-	// cluster.
+	// given is true if this is a new node that took its token from the configuration. If the cluster refuses
+	// that token, the node deletes the copy in its data directory.
 	given bool
 }
 
@@ -81,8 +84,8 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	return k.keys, err
 }
 
-// Given reports whether Load saved the configured token to the data directory before this node belonged to a
-// cluster. If the cluster then refuses that token, the joining node deletes the saved copy.
+// Given reports whether this is a new node that took its token from the configuration. Load saves such a token
+// in the data directory, and the caller should delete that copy if the cluster refuses the token.
 func (k *Keys) Given() bool { return k.given }
 
 // Answer registers the no-op RPC method that other nodes call to check that this node supports token rotation.
@@ -150,9 +153,10 @@ func (k *Keys) Run(ctx context.Context) {
 }
 
 // followTokens switches this node to the tokens that the replicated state specifies. During a token rotation,
-// it then confirms to the cluster that this node has completed the rotation's current phase. It ignores a
-// replicated state that is older than the node's last completed step, as during Raft's log replay after a
-// start.
+// it then tells the cluster that this node has completed the current phase.
+//
+// After a restart, Raft replays old states. followTokens ignores those, so that the node does not go back to an
+// earlier token.
 func (k *Keys) followTokens(ctx context.Context) error {
 	s := k.member.State()
 	t := s.Tokens
@@ -163,8 +167,8 @@ func (k *Keys) followTokens(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// This node has none of the tokens that the replicated state names, as when Raft replays a rotation from
-	// before this node joined. There is nothing to apply.
+	// This node does not have the required token, so there is nothing to switch to. That happens when Raft
+	// replays a token rotation from before this node joined.
 	if use.IsZero() {
 		return nil
 	}
@@ -223,7 +227,8 @@ func (k *Keys) known(keyID string) secure.Token {
 	return secure.Token{}
 }
 
-// applyTokens switches this node to the given tokens. It makes them durable before it uses them.
+// applyTokens changes which token this node authenticates with, and which other tokens it accepts from peers.
+// The change is saved to disk before it takes effect.
 func (k *Keys) applyTokens(use secure.Token, accept []secure.Token, serial uint64) error {
 	old := k.keys.Tokens()
 	wanted := append([]secure.Token{use}, accept...)

@@ -25,8 +25,10 @@ var ErrFrame = errors.New("malformed frame")
 const (
 	version    = 1
 	lengthSize = 4
-	headSize   = 15 // header after the length: version, kind, call, timeout, name length
-	maxName    = math.MaxUint8
+	// headSize is the size in bytes of a frame's fixed header, which follows the length prefix. The header
+	// holds the version (1 byte), frame kind (1), call ID (8), timeout (4) and name length (1).
+	headSize = 15
+	maxName  = math.MaxUint8
 	// firstRead limits the initial allocation for a frame, before its data has arrived.
 	firstRead = 64 << 10
 )

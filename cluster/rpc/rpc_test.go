@@ -317,8 +317,8 @@ func TestParts(t *testing.T) {
 	if err := a.client.CallParts(within(t, 60*time.Second), b.address(), "greet", greeting{"hello"}, func([]byte) { t.Error("a part") }, &out); err != nil || out.Text == "" {
 		t.Errorf("a method that answers at once: %v, %v", out, err)
 	}
-	// The server's method blocks on goOn after each of its three streamed values. A plain Call has no callback
-	// that could unblock the method, so this goroutine does it.
+	// The "count" handler pauses after each of its three values until it receives from goOn. Keep it moving
+	// from a goroutine, because the Call below blocks until the handler finishes.
 	go func() {
 		for range 3 {
 			goOn <- struct{}{}

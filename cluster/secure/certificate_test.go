@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Knowing the public key ID is not enough to forge a server or client certificate.
+// A token's key ID is not secret. Knowing it must not be enough to forge a server or client certificate.
 func TestForgedCertificate(t *testing.T) {
 	token, foreign := NewToken(), NewToken()
 	honest, err := NewCredentials(token, "node-a")

@@ -12,7 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// HeldFile is the name of the file in a data directory that stores [Held].
+// HeldFile is the name of the file in a data directory that stores the node's progress in replacing the cluster
+// token.
 const HeldFile = "cluster.tokens.json"
 
 const (
@@ -20,8 +21,9 @@ const (
 	maxFormer   = 64
 )
 
-// Held is a node's local state of token rotations. The token in use is stored separately, in [TokenFile]. The
-// zero value means that there has been no rotation.
+// Held records a node's progress in rotating the cluster token, including which tokens it accepts meanwhile and
+// which it used before. The token that the node currently uses is stored separately, in [TokenFile]. The zero
+// value means that there has been no rotation.
 type Held struct {
 	// Serial is the number of the last token rotation step that the node completed. It lets the node ignore
 	// earlier steps when the Raft log is replayed after a restart.

@@ -115,7 +115,8 @@ func (k *Keyring) ServerConfig(protocols func() []string) *tls.Config {
 				Certificates:           []tls.Certificate{c.certificate},
 				NextProtos:             known,
 				SessionTicketsDisabled: true,
-				// Small initial TLS records would only split a replicated commit into more pieces.
+				// By default, crypto/tls starts with small records so that a receiver can use partial data
+				// early. Replication needs whole commits, so that would only add overhead.
 				DynamicRecordSizingDisabled: true,
 			}, nil
 		},

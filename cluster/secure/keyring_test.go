@@ -142,9 +142,9 @@ func TestTake(t *testing.T) {
 	}
 }
 
-// A token rotation step that fails on disk does not lock the node out. If the token file cannot be replaced,
-// the old and new tokens are already recorded as accepted. If that record cannot be written, the token file
-// stays unchanged.
+// A disk error during a token rotation does not lock the node out. The node first saves a list of accepted
+// tokens, both old and new, and then replaces its token file. The test makes each of the two writes fail in
+// turn.
 func TestTakeFails(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	// inTheWay puts a non-empty directory at a file's path, so that replacing the file fails.

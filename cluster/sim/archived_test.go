@@ -20,8 +20,8 @@ type archiveWorld struct {
 	rules lifeRules
 	rand  *rand.Rand
 	store *store.Memory
-	// key is the secret that proves ownership of the archive. A cluster that is bootstrapped from the archive
-	// starts with this key. The key changes when the archive's current owner rotates its token.
+	// key is the secret that a cluster currently needs in order to write to the archive. A new cluster that is
+	// restored from the archive starts with this key.
 	key      []byte
 	dirs     map[uint64]*epochDir // archived data, by epoch
 	lives    []*life              // all clusters that have started
@@ -33,9 +33,8 @@ type archiveWorld struct {
 	// epoch.
 	terms  map[uint64]*life
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// epochRanges is the set of state.Beyond(0, id) for all node IDs generated so far. state.Beyond hashes a
-	// node's ID to choose the epoch at which the node continues after a recovery or restore. The set lets
-	// newNodeID skip an ID whose hash collides with an earlier one.
+	// epochRanges lets the simulation avoid node IDs whose hashes collide. A restored cluster derives its first
+	// epoch from a hash of its node's ID. This set holds one such epoch for each ID generated so far.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -105,10 +104,11 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership tries to claim the archive for the given cluster, as a primary does before it writes there.
-// Several clusters share the archive, and only the most recently bootstrapped one may succeed. Any other
-// outcome is reported as an invariant violation. After a success, up to three further calls skip the check,
-// unless the cluster's epoch or members change.
+// checkOwnership asks whether the given cluster may write to the archive, as a primary does before it uploads.
+// Several clusters share the archive, but it belongs to the newest one. checkOwnership reports a violation if
+// an older cluster is allowed or the newest is refused.
+//
+// A success is cached for the next three calls, unless the cluster's epoch or members change.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -154,9 +154,9 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// branch returns a new archive directory for one epoch of the given cluster. The directory continues the
-// history of an earlier epoch. It picks the highest earlier epoch whose archived history contains a commit that
-// the cluster has acknowledged.
+// branch returns a new archive directory for one epoch of the given cluster. To avoid starting from scratch,
+// the directory builds on an earlier epoch's data. That parent is the latest epoch that shares an acknowledged
+// commit with the cluster, if there is one.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)

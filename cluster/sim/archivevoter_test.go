@@ -13,12 +13,11 @@ import (
 // identity each time it becomes a voter.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the index of the node that gains or loses its vote next, or this node's own index for
-// no change. The result is normally the picked argument.
+// nextVoterChange takes the index of a randomly picked node, and returns the node to add or remove as a voter.
+// Returning this node's own index means no change.
 //
-// The exception is the archive voter, an object store meant to cast the third vote beside two hosts. Unless
-// exactly two hosts vote, the archive voter is never added. If it already votes, it is removed before any other
-// change.
+// The random pick usually stands. However, the archive should vote only when exactly two hosts do. With any
+// other number of hosts, nextVoterChange removes the archive first and refuses to add it.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -44,21 +43,20 @@ func (s set) only() (i int) {
 // That models production, where the primary sends it nothing while both hosts are healthy.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol prepares a node for a change of its vote. If the node is the archive voter (an object store that casts
-// the third vote) and is being added, enrol gives it an empty log and a new identity. Otherwise enrol does
-// nothing.
+// enrol resets the simulated archive when it is about to be added as a voter, so that it joins with an empty
+// log and a new identity. For any other voter change, enrol does nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
 		n.promised = epoch
-		// Backdate the voter's start to skip its startup wait: a new voter has granted no lease that must expire
-		// first.
+		// A starting voter normally waits for its earlier leases to expire. This voter is new and has granted
+		// none, so backdate its start to skip the wait.
 		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease)
 	}
 }
 
-// replace sometimes replaces a host that has just lost its vote with a new, empty host. It does so only in
-// simulations in which the archive can vote.
+// replace sometimes swaps a host for a new, empty one, just after the host was removed from the voters. This
+// happens only in simulations in which the archive can vote.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
@@ -66,8 +64,8 @@ func (w *world) replace(before set, node int) {
 	}
 }
 
-// wipe erases a node's log, as if a node with a new ID had replaced it. The other nodes forget the node's
-// position, unless the test injects the sameHost bug.
+// wipe erases a node's log, as if a new node had replaced it. The other nodes forget how far it had replicated,
+// unless the test deliberately disables that safety rule.
 func (n *node) wipe() {
 	n.w.tracef(n, "is another one")
 	n.log, n.durable = nil, 0

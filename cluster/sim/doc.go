@@ -7,8 +7,8 @@
 //	                            committed entries ──▶ state.Apply
 //
 // Messages are lost, delayed, reordered and duplicated. Nodes crash and lose unsynced data, and their clocks
-// drift. Elections are forced at any time, a deposed leader finds out late, and closing a database to writers
-// is slow. A primary may stop waiting for a voter change before the change completes.
+// drift. Elections are forced at any time, a deposed leader finds out late, and making a database read-only is
+// slow. A primary may stop waiting for a voter change before the change completes.
 //
 // The simulation checks these invariants:
 //   - No two nodes may write at the same time. An application can write until the lease expires, even if lsnode
@@ -22,9 +22,9 @@
 // seed known to show the violation. LSNODE_LONG=1 runs 250 times as many schedules with all rules enabled, and
 // makes most searches for a violation start at seed 0.
 //
-// Two rules each prevent the lost commit of figure 8 in the Raft paper, so that test disables both. One rule is
-// that a primary acknowledges only commits of its own epoch. The other is that a candidate ignores log entries
-// that an earlier failover discarded.
+// Figure 8 in the Raft paper shows a way to lose a commit. lsnode has two defenses against it, and either is
+// enough. First, a primary acknowledges only commits of its own epoch. Second, elections ignore commits that an
+// earlier failover discarded. One test case disables both defenses to reproduce the loss.
 //
 // Further tests cover these situations:
 //   - A running node's disk is cloned, and the clone starts (twin_test.go). The clone must not vote or grant
@@ -47,6 +47,6 @@
 // disables each safety rule of adaptive timing in turn. Raft's timers and the policy that chooses the duration
 // affect only availability, and are not modeled.
 //
-// The main simulation does not model Raft snapshots, multiple databases, real sockets, or a failure to close a
-// database to writers.
+// The main simulation does not model Raft snapshots, multiple databases, real sockets, or a failure to make a
+// database read-only.
 package sim

@@ -116,9 +116,9 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 	n.publish()
 }
 
-// publish opens the databases for writes once the lease is held, and updates the time until which
-// applications can write. That time is the lease deadline plus a quarter of the safety margin. The extra time
-// models the guard, the watchdog process that stops writers.
+// publish makes the databases writable once this node holds the lease, and computes how long applications can
+// keep writing. In production, a watchdog process stops writers shortly after the lease deadline. The model
+// adds a quarter of the lease's safety margin for that delay.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -187,10 +187,11 @@ func (n *levelNode) renewArchive(epoch uint64) {
 	})
 }
 
-// askArchive obtains the archive's vote for this candidate in a two-host cluster. A primary renews its lease by
-// rewriting an object in the archive. If the other host may still hold that lease, askArchive polls until the
-// object has been unchanged for a full lease duration. The version argument is the object's version at the last
-// poll, and the since argument is when the candidate first saw that version.
+// askArchive obtains the archive's vote for this candidate in a two-host cluster. The vote is available once
+// the other host's lease has expired. That host renews its lease by rewriting an object in the archive, so
+// askArchive polls until the object has not changed for a full lease duration.
+//
+// The last two arguments carry state between polls: the object's version, and when that version was first seen.
 func (n *levelNode) askArchive(epoch uint64, version int, since time.Duration) {
 	a := n.w.archive
 	if n.w.epoch != epoch {

@@ -13,8 +13,8 @@ import (
 // levelRules selects safety rules to disable in the simulation of adaptive timing, which changes the lease
 // duration at run time. Each true field injects one bug.
 type levelRules struct {
-	// unstated injects a bug: after granting a long lease, a voter makes candidates wait only for the shorter
-	// duration that it currently uses itself.
+	// unstated injects a bug: a voter grants a long lease, but treats it as expired after its own, shorter
+	// lease duration. It can then support a new primary while the old one is still writing.
 	unstated bool
 	// creditCurrent injects a bug: if the primary's lease duration changes while a renewal is in flight, the
 	// primary assumes that the voter granted the new duration.
@@ -22,8 +22,8 @@ type levelRules struct {
 	// creditAsked injects a bug: the primary assumes that it got the requested lease duration, even if the
 	// voter granted less.
 	creditAsked bool
-	// creditMargin injects a bug: the primary uses the safety margin of the shortest lease even for a longer
-	// lease.
+	// creditMargin injects a bug: the primary stops writing too close to the end of a long lease. It leaves
+	// only the allowance for clock drift that a short lease needs.
 	creditMargin bool
 	// grantEarly injects a bug: a voter grants a longer lease before it has stored that duration on disk.
 	grantEarly bool
@@ -35,30 +35,30 @@ type levelRules struct {
 	grantLowering bool
 	// settingUnsaved injects a bug: a lease duration set with --timing is not stored on disk.
 	settingUnsaved bool
-	// shortStartWait injects a bug: a restarted voter makes candidates wait only for its configured lease
-	// duration. It should use the longest duration that it may have granted, which is stored on disk.
+	// shortStartWait injects a bug: a restarted voter supports a new primary too soon. It waits out only its
+	// configured lease duration, although it may have granted a longer lease before the restart.
 	shortStartWait bool
-	// shortDeposed injects a bug: a deposed primary makes candidates wait only for its configured lease
-	// duration. It should use the longest duration that it may have requested, which is stored on disk.
+	// shortDeposed injects a bug: a deposed primary supports a successor too soon. It waits out only its
+	// configured lease duration, although its own last lease may have been longer.
 	shortDeposed bool
-	// askUnrecorded injects a bug: a primary requests a longer lease without first storing that duration on its
-	// own disk.
+	// askUnrecorded injects a bug: a primary asks the voters for a longer lease without first saving that
+	// duration to its own disk. After a restart, it then does not know how long its old lease may last.
 	askUnrecorded bool
 	// lowerPromised injects a bug: a voter lowers the maximum lease duration stored on its disk while longer
 	// leases that it granted are still valid.
 	lowerPromised bool
-	// lowerStarting injects a bug: a voter lowers the maximum lease duration stored on its disk while leases
-	// from before its restart may still be valid.
+	// lowerStarting injects a bug: just after a restart, a voter erases its note on disk that it has granted
+	// long leases. If it restarts again, it does not wait long enough for those leases to expire.
 	lowerStarting bool
-	// guardMargin injects a bug into the guard, the watchdog process that stops writers when the lease expires.
-	// The guard uses the safety margin of the node's current lease duration, although the lease was granted
-	// with another duration.
+	// guardMargin injects a bug: the watchdog that stops writers at the end of a lease acts too late. It
+	// computes its delay from the node's current lease duration, instead of the duration that was actually
+	// granted.
 	guardMargin bool
-	// archiveFollows injects a bug: each host applies its own current lease duration to leases granted by the
-	// archive, the third voter. All hosts should use one fixed duration.
+	// archiveFollows injects a bug: two hosts can disagree on when a lease stored in the archive expires. Each
+	// uses its own current lease duration, instead of a fixed duration that both share.
 	archiveFollows bool
-	// oldStarts injects a bug: an older lsnode binary starts on a voter that may have granted long leases. That
-	// binary waits only for a short lease to expire, so it should refuse to start.
+	// oldStarts injects a bug: a voter that has granted long leases can be restarted with an older lsnode
+	// binary. The older binary knows only short leases, so it supports a new primary too soon.
 	oldStarts bool
 }
 
@@ -96,8 +96,8 @@ func newLevelWorld(seed uint64, hosts int, without levelRules, totals *levelCoun
 	w.loss = []float64{0, 0.05, 0.2}[w.rand.IntN(3)]
 	w.faultInterval = []time.Duration{300 * ms, 1000 * ms, 3000 * ms}[w.rand.IntN(3)]
 	for i := range hosts {
-		// Clocks run exactly, or 4% fast or slow, which is nearly all the drift that the lease's safety margin
-		// allows.
+		// Each host's clock is accurate, 4% slow or 4% fast. That is close to the largest drift that leases
+		// tolerate.
 		w.hosts = append(w.hosts, &levelNode{w: w, i: i, offset: w.between(time.Minute, time.Hour),
 			rate: []float64{0.96, 1, 1.04}[w.rand.IntN(3)]})
 	}
@@ -144,8 +144,8 @@ func (w *levelWorld) delay(usual, rare time.Duration) time.Duration {
 	return w.between(0, usual)
 }
 
-// transmit delivers a message after a random delay, or loses it. That includes a node's messages to itself,
-// because its own renewal can be delayed like any other.
+// transmit delivers a message after a random delay, or loses it. A node's messages to itself get the same
+// treatment, because a primary's lease request to its own voter can also be delayed.
 func (w *levelWorld) transmit(from, to int, deliver func()) {
 	if !w.cut[from][to] && !w.chance(w.loss) {
 		w.after(w.delay(3*ms, 900*ms), deliver)
