@@ -3,7 +3,7 @@
 // arbitrary origin on the node's own monotonic clock. The nodes' clocks must run at the same rate, but need not
 // share an origin.
 //
-//	primary (Holder)   send ──────────┐ may write until send + L − margin
+//	primary (Holder)   send ──────────┐                 may write until send + L − margin
 //	                                  ▼
 //	voter (Voter)                  promise ──── L ────▶ may support a higher epoch
 //
