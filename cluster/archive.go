@@ -15,10 +15,9 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the not yet archived commits that are stored with the archive voter (an object store that casts
-// the third vote). The result is meaningful only while this node is the Raft leader. A candidate for primary
-// uses the result to fetch commits that it lacks. A primary uses the result to learn which commits the archive
-// voter already has.
+// Held returns the recent commits that the archive holds in its role as the third voter of a two-host cluster.
+// These are commits that regular archiving has not uploaded yet. Call Held only on the Raft leader, because
+// other nodes have no current copy of the archive's voting state.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter, an object store that casts the third vote in a
@@ -28,12 +27,12 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until this primary needs the archive voter (an object store that casts the third vote) to
-// acknowledge commits. It also waits until the store is ready for another write. It fails if this node is not
-// primary or cannot use the archive voter.
+// AwaitArchive blocks until this primary must store commits in the archive to reach a quorum, and the archive
+// is ready for another write. In a two-host cluster, the archive can act as the third voter. The call fails if
+// this node is not primary or cannot use the archive as a voter.
 //
-// The archive voter is needed when no other host responds. It is also needed once the second context argument
-// is done. The caller uses that context as a deadline for a host that responds but is slow to store commits.
+// Normally the archive is needed only if the other host does not respond. If that host responds but is slow to
+// store commits, the caller can cancel the "urgent" context to use the archive anyway.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -42,12 +41,12 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive stores this primary's not yet archived commits with the archive voter (an object store that
-// casts the third vote). The same write renews the lease. HoldInArchive returns the commits that the voter then
-// holds. Every later primary will have those commits.
+// HoldInArchive makes this primary's recent commits survive a failover without the help of the other host. It
+// stores them in the archive, which acts as the third voter of a two-host cluster. The same write renews the
+// lease. It returns the stored commits.
 //
-// The callback reports whether the commits that the voter already holds are sufficient. If they are, and the
-// voter has already granted this primary's lease, the write is skipped.
+// The callback lets the caller avoid a needless write. It receives the commits that are already stored, and
+// returns true if they include all that the caller needs.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

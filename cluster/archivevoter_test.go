@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// memArchive is an in-memory [cluster.Archive], an object store that can cast the third vote in a two-host
-// cluster. As a voter it stores each database's whole log, not only the newest commits.
+// memArchive is an in-memory [cluster.Archive]. In a two-host cluster, the archive acts as the third voter and
+// stores commits while one host is down. A real archive stores only the newest commits for that purpose, but
+// this fake stores each database's whole log.
 type memArchive struct {
 	store       *store.Memory
 	place       string // identifies the store
@@ -199,8 +200,8 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	// Kill the other host, so that the primary needs the archive's vote. The primary then notices that the
-	// archive's voting state was deleted.
+	// The object that holds the archive's state as third voter has just been deleted. Kill the follower, so
+	// that the primary must turn to the archive for a quorum and notices the deletion.
 	w.others(p)[0].kill()
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {

@@ -56,8 +56,8 @@ func (n *node) moveTo(st *store.Memory, place string) {
 	n.archive = &memArchive{store: st, place: place, node: n}
 }
 
-// awaitArchiveVoter waits until the archive in st casts the third vote, and returns its voter ID. That ID must
-// differ from the former argument.
+// awaitArchiveVoter waits until the archive in st is the cluster's third voter, and returns its voter ID. To
+// wait for a replacement, pass the previous voter ID, which is then not accepted.
 func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id string) {
 	w.t.Helper()
 	w.eventually("a new voter", func() bool {
@@ -71,8 +71,8 @@ func (w *testCluster) awaitArchiveVoter(st *store.Memory, former string) (id str
 	return id
 }
 
-// failOver kills the primary, checks that the other host continues with all acknowledged commits, and
-// restarts the killed node.
+// failOver kills the primary of a two-host cluster and checks that the surviving host becomes primary with all
+// acknowledged commits. It then restarts the killed node.
 func (w *testCluster) failOver() {
 	w.t.Helper()
 	old := w.primary()
@@ -126,8 +126,8 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	// With the other host down, new commits are stored only on the primary and in the original archive, not in
-	// its copy.
+	// The archive has just been copied, and the follower is down. Commits from now on reach the primary and the
+	// original archive, so the copy becomes outdated.
 	w.checkAcked(w.primary())
 	p.kill()
 	other.moveTo(copy, "second")
@@ -273,8 +273,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// The archive must not become the third voter while a host lags. Slow down its store, so that the test has
-	// time to simulate the lag before the archive is added.
+	// Removing the third host will let the archive take its place as a voter. Slow down the archive's requests,
+	// so that the test can make a host lag before that happens.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

@@ -31,9 +31,8 @@ type candidate struct {
 	previous state.Primary // the previous primary
 
 	record state.Failover // the entry for the failover history; filled in step by step
-	// selfFenced is closed once this node has reported its own database positions, which it does only after it
-	// has stopped writing as primary. If the archive is a voter, the request for its positions waits for this
-	// channel.
+	// selfFenced is closed once this node has stopped writing and has reported its own database positions. In a
+	// cluster where the archive is a voter, the candidate waits for this before it queries the archive.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
 	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
@@ -47,9 +46,9 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
-	// The new primary's lease will be valid only while Raft stays in the term that is read here. Read the term
-	// before committing the candidacy, because afterwards it could belong to a later election. Reading a term
-	// that is too old is safe: it only makes the lease invalid.
+	// The new primary's lease is valid only within the Raft term in which the candidacy is committed. Read the
+	// term before that commit, because another election may raise it right afterward. A term that is too old is
+	// safe: it only makes the lease invalid.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -107,8 +106,8 @@ func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target
 	}
 }
 
-// handOverBackoff is how long this node avoids choosing a node as primary again, after an attempt to pass Raft
-// leadership to that node did not make it primary.
+// A Raft leader can pass leadership to a node that is better suited to be primary. If that node then fails to
+// become primary, handOverBackoff is how long the former leader avoids choosing it again.
 const handOverBackoff = time.Minute
 
 // handOver records when, and in which epoch, this node tried to transfer Raft leadership to another node so
@@ -136,8 +135,9 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 // responded. It then waits a short grace period for the other hosts, which may be further ahead. Finally
 // awaitLastPrimary decides whether to wait longer for the previous primary.
 //
-// If the previous primary is the only host still pending, the grace period is measured from the start of the
-// call. The other voters had to wait for its lease to expire, so it has already had time to respond.
+// In a typical failover, only the previous primary is still silent. The other voters delayed their responses
+// until its lease expired, so it has already had time to respond. In that case, the time already spent counts
+// toward the grace period.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -149,8 +149,8 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 	}
 	var (
 		answers []promote.Answer
-		// pending lists the voting hosts whose first request has not finished yet. It omits the archive, even
-		// if the archive is a voter.
+		// pending lists the hosts whose database positions have been requested, with neither a response nor an
+		// error so far. It never includes the archive, which can be a voter but is not a host.
 		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
 		grace   <-chan time.Time
 		asked   = time.Now()
@@ -230,8 +230,8 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			// The channel is closed only once, because the caller stops asking a voter for its positions after
-			// the first success.
+			// This node has stopped writing, so signal that the archive may now be queried. This line runs only
+			// once, because a successful request is not repeated.
 			close(d.selfFenced)
 		}
 		return answer, err

@@ -20,15 +20,17 @@ import (
 	"github.com/lsnode/lsnode/cluster/succession"
 )
 
-// Cluster is this node's membership in a cluster. Call [Open] first. If the node is new, call Bootstrap or Join
-// next; Found can decide which. Then call Run, and finally Close. Call each of these methods once. The other
-// methods are safe for concurrent use.
+// Cluster is this node's membership in a cluster. Call [Open] first. A new node must then call either Bootstrap
+// or Join, and can use [Cluster.Found] to choose between them. Then call Run, and finally Close. Call each of
+// these methods once. The other methods are safe for concurrent use.
 type Cluster struct {
-	config   Config
-	opened   time.Time
-	logger   *slog.Logger
-	lock     *identity.Lock
-	identity *identity.Identity // used only by the goroutine that calls Open, Bootstrap, Join and Found
+	config Config
+	opened time.Time
+	logger *slog.Logger
+	lock   *identity.Lock
+	// identity holds the node ID and cluster ID that are stored in the data directory. It needs no lock,
+	// because only the goroutine that sets up the Cluster uses it.
+	identity *identity.Identity
 
 	rejoinPeers []string // addresses to rejoin through if "lsnode recover" excluded this node; otherwise nil
 	contacts    *succession.Contacts
@@ -54,8 +56,8 @@ type Cluster struct {
 	// awaited is set while this node delays its promotion until the previous primary reports its positions.
 	// Guarded by mu.
 	awaited *lastPrimaryWait
-	// epochFloor is the highest epoch for which a voter has rejected this node's attempt to become primary. The
-	// next attempt must use a higher epoch. Guarded by mu.
+	// epochFloor is the epoch that this node's next attempt to become primary must exceed. It rises when a
+	// voter rejects an attempt because the voter has already seen a higher epoch. Guarded by mu.
 	epochFloor uint64
 }
 
@@ -130,7 +132,7 @@ func Open(ctx context.Context, config Config) (_ *Cluster, err error) {
 // the create argument is true.
 func (c *Cluster) start(ctx context.Context, create bool) error {
 	if c.Raft != nil {
-		return nil // start has already run, for example in Cluster.Found
+		return nil // already started by an earlier call
 	}
 	keys, err := c.Keys.Load(create)
 	if err != nil {
@@ -146,7 +148,9 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		c.joining.TakePart() // A new node skips the check for another process with its ID, and may vote immediately.
+		// A restarted member must check that no other process uses its node ID before it votes. A new node has
+		// a new ID, so it may vote immediately.
+		c.joining.TakePart()
 		return nil
 	}
 	if c.joining.Greet(ctx); c.Removal() != nil {

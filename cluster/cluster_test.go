@@ -42,8 +42,9 @@ type node struct {
 	configure func(*cluster.Config) // adjusts the configuration at each start
 	origin    cluster.Origin        // passed to Bootstrap
 	log       logtest.Log
-	// referee, if set, replaces the testCluster's referee, which checks that there is only one writer. Tests
-	// set it while this node forms a separate cluster.
+	// referee, if set, is this node's private checker of the rule that only one node writes at a time. By
+	// default all nodes share one checker. Tests set this field while the node runs as a separate cluster with
+	// its own primary.
 	referee *referee
 	archive *memArchive // nil if the node has no archive
 
@@ -147,8 +148,8 @@ func (n *node) tryStart(peers ...string) error {
 	return nil
 }
 
-// kill simulates a crash: it closes the node's network without notice, and then stops the node. A killed
-// primary may count as writable until its lease expires.
+// kill simulates a crash: it closes the node's network without notice, and then stops the node. If the node was
+// primary, the test's check for concurrent writers may treat it as still writing until its lease expires.
 func (n *node) kill() {
 	if n.c == nil {
 		return

@@ -9,14 +9,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// AddDatabase registers a database through the Raft leader. The change is committed on return.
+// AddDatabase adds a database to the cluster's list of replicated databases. The change is committed in Raft on
+// return.
 //
-// If epoch is zero, AddDatabase only registers the name. Otherwise epoch must be that of this node's term as
-// primary, and the error wraps ErrStaleEpoch if a later term has started.
+// With epoch zero, it does nothing more. A primary passes its own epoch to also declare that the database
+// starts out empty in that epoch. Any commits to it from earlier epochs are then no longer part of the
+// cluster's history. A node that was down during the election may still have such commits.
 //
-// With a nonzero epoch, AddDatabase also starts the database empty in that term, unless the term already has a
-// start position for it. Commits to the database from earlier terms then count as diverged. A node that was
-// down when the term started may hold such commits.
+// The declaration is skipped if the epoch already has a starting position for the database. If a later primary
+// has taken over, the error wraps ErrStaleEpoch.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
@@ -27,9 +28,9 @@ func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch ui
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
-// NameFile records the file name that a database has on every node, without registering the database. The
-// change is committed on return. A leader that runs an older version discards the file name and registers the
-// database instead.
+// NameFile records the file name that a database has on every node. The change is committed in Raft on return.
+// NameFile does not add the database to the cluster's list of replicated databases. However, a leader that runs
+// an older version treats the request as [Cluster.AddDatabase] and ignores the file name.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }
@@ -77,9 +78,11 @@ func (c *Cluster) EndTask(ctx context.Context, e state.EndTask) error {
 	return c.Propose(ctx, state.Command{EndTask: &e})
 }
 
-// NoteSent records how far this primary has delivered changed rows to sinks (external consumers). On return the
-// change is committed and applied locally. A node of an older version would exit on reading the Raft log entry.
-// So until the first delivery is recorded, the call fails unless every member confirms support.
+// NoteSent records in Raft how far this primary has delivered changed rows to external consumers. On return the
+// change is committed and applied locally.
+//
+// A node of an older version would exit on reading this kind of Raft entry. Before writing the first one,
+// NoteSent therefore asks every member whether it understands such entries, and fails unless all do.
 func (c *Cluster) NoteSent(ctx context.Context, sent state.Sent) error {
 	if len(c.State().Sent) == 0 {
 		if err := c.EachKnows(ctx, methodSent); err != nil {

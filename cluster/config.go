@@ -49,13 +49,13 @@ type Config struct {
 	Resolver discover.Resolver
 	// Timing sets the failover timing. The default, [TimingAuto], adapts; other values are fixed.
 	Timing Timing
-	// TimingQuiet is how long lease renewals must stay fast before automatic timing switches to the next
-	// shorter lease. Default 30 minutes.
+	// TimingQuiet applies to [TimingAuto], which lengthens the lease when the network is slow. It is how long
+	// the network must be fast again before the lease is shortened by one step. Default 30 minutes.
 	TimingQuiet time.Duration
 	// Nonvoter makes the node a read replica that does not vote. Default false.
 	Nonvoter bool
-	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins, unless
-	// only that node has a full disk. Default 0.
+	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
+	// Regardless of priority, a node with free disk space is preferred to one with a full disk. Default 0.
 	Priority int
 	// NoPromote advertises to the other nodes that this node declines to be primary. If it is set,
 	// [Data.NoPromote] should return true as well. Default false.
@@ -64,18 +64,18 @@ type Config struct {
 	// stays a witness without this setting. [Open] rejects the setting for an existing member that is not a
 	// witness. Default false.
 	Witness bool
-	// Lease, if set, is called with each new deadline until which this node may write as primary, in order. It
-	// is called with locks held and must not block. If a change of voters moves the deadline, that change
-	// completes only after the call returns.
+	// Lease, if set, is told until when this node may write as primary. It is called in order with each new
+	// deadline, which is a CLOCK_BOOTTIME reading. It is called with locks held and must not block. Adding or
+	// removing a voter can change the deadline, and such an operation waits for the call to return.
 	//
-	// The deadline is on CLOCK_BOOTTIME. A sole voter gets the largest Duration, even after its term has ended,
-	// because no other node can become primary.
+	// If this node is the only voter, no other node can become primary. The deadline is then the largest
+	// Duration, and stays so when the node stops being primary.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.
 	LeaseTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Archive lets the node's archive be the third voter of a two-host cluster. If it is nil, the archive
-	// cannot vote.
+	// Archive lets a two-host cluster use its archive as a third voter. The hosts keep that voter's state in an
+	// object in the archive, and update it with conditional writes. Nil disables this.
 	Archive Archive
 	// ArchivedRecovery, if set, reads from the archive whether "lsnode recover" was run on another node, and
 	// returns the newest such run. This node uses it to detect that the cluster has continued without it. It is

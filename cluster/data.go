@@ -13,13 +13,13 @@ import (
 // time, and neither runs while the node is a candidate. The other methods may be called concurrently at any
 // time.
 type Data interface {
-	// Positions returns this node's database positions for a node that wants to become primary in the given
-	// epoch. From the start of the call, nothing from a lower epoch may be logged, applied or acknowledged. The
-	// cluster has already stored that promise on disk ([Cluster.Promised]).
+	// Positions reports how far this node's databases have come, for a candidate that wants to become primary
+	// in the given epoch. From the start of the call, this node must not log, apply or acknowledge commits from
+	// earlier epochs. The cluster has already recorded the new epoch on disk; see [Cluster.Promised].
 	//
-	// For each database, Positions returns the last durable position that belongs to the cluster's history, the
-	// line argument (see [state.Line.Cut]). Diverged commits after that position may stay in the local log.
-	// Databases without such a position are omitted. The call is repeated if a response is lost.
+	// For each database, the result has the last durable position that is on the given timeline; see
+	// [state.Line.Cut]. Later commits that are not on the timeline may stay in the local log. A database with
+	// no position on the timeline is omitted. The call is repeated if a response is lost.
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
 	// Advance brings each database to its target position before this node becomes primary. It fetches missing
@@ -54,12 +54,12 @@ type Data interface {
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect helps the given nodes to catch up, so that CaughtUp becomes true for them.
+	// Expect helps nodes that are only slightly behind to satisfy CaughtUp.
 	//
 	// Normally the primary acknowledges a commit as soon as a quorum has it. Under steady writes, a slightly
-	// slower node would therefore always lack the newest acknowledged commit. Until the release function is
-	// called, the primary also waits for the given nodes, except those that already lag in replication. The
-	// release function may be called more than once.
+	// slower node would therefore always lack the newest acknowledged commit. Until release is called, the
+	// primary also waits for the given nodes. It ignores those that are far behind, which would stall
+	// acknowledgments. Release may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -76,9 +76,11 @@ type DiskData interface {
 // PrimaryTerm describes a primary's term in one epoch.
 type PrimaryTerm struct {
 	Epoch uint64
-	Line  state.Line // the history of primaries and their start positions, including this term
-	// Start holds each database's position at the start of the term. A database without an entry is not part of
-	// the term yet. [Cluster.AddDatabase] adds it to the term as an empty database.
+	// Line is the cluster's timeline: each primary so far, with the database positions at which it took over.
+	// The last entry is this primary.
+	Line state.Line
+	// Start holds each database's position at the moment this primary took over. If a database has no entry,
+	// the primary can call [Cluster.AddDatabase] to record that it starts out empty.
 	Start map[string]state.Position
 	Lease Lease
 	// Stopped is when writes stopped on the previous primary, with a monotonic clock reading. It is zero if
@@ -89,11 +91,11 @@ type PrimaryTerm struct {
 	// Voters returns the voters whose acknowledgments of commits count toward a quorum. The ok result is false
 	// once another node may be primary. From then on no acknowledgment counts.
 	Voters func() (ids []string, ok bool)
-	// Abandon permanently gives up the lease, even if databases are still writable, and reports whether it
-	// did. It does so only if another voter can take over. If Abandon is nil, the lease cannot be given up.
+	// Abandon ends this primary's term and stops renewing its lease, even if databases are still writable. It
+	// does so only if another voter can take over, and reports whether it did. Abandon may be nil.
 	//
-	// Call it if a failing or hung disk prevents closing the databases to writers. The guard, a separate
-	// watchdog process, then handles them, and the other nodes wait for the lease to expire.
+	// Call it if a failing or hung disk prevents making the databases read-only. That task then falls to the
+	// guard, a separate watchdog process. The other nodes wait for the lease to expire before they take over.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -105,8 +107,9 @@ type Reign = PrimaryTerm
 // FollowerTerm describes a follower's time under one primary.
 type FollowerTerm struct {
 	Epoch uint64 // the primary's epoch; zero if there has been no primary or it is not known yet
-	// Primary is the primary's ID. It is empty if there is no primary, if the primary is not known yet, or if
-	// the last primary was this node itself. The databases then stay fenced and readable.
+	// Primary is the ID of the node to replicate from. It is empty if there is no primary or it is not known
+	// yet. It is also empty if the cluster state still names this node as primary, since a node cannot follow
+	// itself. While it is empty, the databases stay read-only.
 	Primary string
 	// Line is the cluster's history: the sequence of primaries up to the current one, and the database
 	// positions at which each took over. Local commits outside that history have diverged. Line is empty while
@@ -121,14 +124,13 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node needs commits from another node, the source, and the
-// source refuses to serve them.
+// SourceError is returned by [Data.Advance] if this node cannot become primary because another node does not
+// serve the commits that it needs.
 //
-// A node opens its databases only as primary or while it follows a primary. During an election the source may
-// therefore be unable to read its own commits. The cluster then tries to make the source primary instead of
-// this node.
+// A node opens its databases only once it is primary or follows one. A node that starts during an election may
+// therefore have commits that it cannot serve yet. The cluster then tries to make that node primary instead.
 type SourceError struct {
-	Node string // ID of the node that has the commits
+	Node string // ID of the node that has the commits that this node lacks
 	Err  error  // why the source node did not serve the commits
 }
 

@@ -21,8 +21,10 @@ import (
 // referee checks that no two nodes can write at the same time, and records the commits that a quorum
 // acknowledged. The nodes of a test cluster normally share one referee.
 type referee struct {
-	t  *testing.T
-	wg sync.WaitGroup // waits until killed primaries no longer count as writable
+	t *testing.T
+	// wg tracks the goroutines that wait for a killed primary's lease to expire and then record that it has
+	// stopped writing.
+	wg sync.WaitGroup
 
 	mu     sync.Mutex
 	open   string                      // name of the node that may write; guarded by mu
@@ -38,9 +40,9 @@ func newReferee(t *testing.T) *referee {
 		deadlines: map[uint64]time.Duration{}}
 }
 
-// guard records the write deadline that the primary of an epoch has published. After that deadline the
-// referee treats the primary as unable to write. In production, a watchdog process (the guard) enforces the
-// deadline.
+// guard records the deadline until which the primary of an epoch may write. After the deadline, the check for
+// concurrent writers treats that primary as stopped. This simulates the watchdog process that enforces the
+// deadline in production.
 func (r *referee) guard(epoch uint64, deadline time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,21 +134,23 @@ type memData struct {
 	disk    *disk
 	referee *referee
 
-	mu         sync.Mutex
-	promised   uint64          // commits of lower epochs are rejected; guarded by mu
-	caughtUp   map[string]bool // whether each member accepted the last commit; guarded by mu
-	noPromote  bool            // returned by NoPromote; guarded by mu
-	full       bool            // a disk is full; guarded by mu
-	advanced   int             // number of Advance calls; guarded by mu
-	onAdvance  func()          // called by Advance if set; guarded by mu
-	zombie     bool            // simulates a crash after which the application can still write; guarded by mu
-	advanceErr error           // returned by Advance; guarded by mu
-	onCaughtUp func(string)    // called before CaughtUp returns true; guarded by mu
-	late       map[string]int  // how many more CaughtUp calls return false, by member; guarded by mu
-	blocked    bool            // Handover has locked out writers; guarded by mu
-	onTermEnd  func()          // if set, RunPrimary calls it when its term ends; guarded by mu
-	quit       chan struct{}   // close it to make RunPrimary resign
-	writing    sync.RWMutex    // read-locked during a commit
+	mu        sync.Mutex
+	promised  uint64          // commits of lower epochs are rejected; guarded by mu
+	caughtUp  map[string]bool // whether each member accepted the last commit; guarded by mu
+	noPromote bool            // returned by NoPromote; guarded by mu
+	full      bool            // a disk is full; guarded by mu
+	advanced  int             // number of Advance calls; guarded by mu
+	onAdvance func()          // called by Advance if set; guarded by mu
+	// zombie simulates a crash of the lsnode process, which leaves the databases writable for applications.
+	// Guarded by mu.
+	zombie     bool
+	advanceErr error          // returned by Advance; guarded by mu
+	onCaughtUp func(string)   // called before CaughtUp returns true; guarded by mu
+	late       map[string]int // how many more CaughtUp calls return false, by member; guarded by mu
+	blocked    bool           // Handover has locked out writers; guarded by mu
+	onTermEnd  func()         // if set, RunPrimary calls it when its term ends; guarded by mu
+	quit       chan struct{}  // close it to make RunPrimary resign
+	writing    sync.RWMutex   // read-locked during a commit
 }
 
 func newMemData(c *cluster.Cluster, d *disk, r *referee) *memData {
@@ -163,8 +167,8 @@ type appendRequest struct {
 
 var errGap = errors.New("gap")
 
-// accept appends a commit to the log. It rejects a commit that would leave a gap or whose epoch is below
-// the promised one.
+// accept appends a commit to the log. It rejects a commit that would leave a gap. It also rejects a commit from
+// an old primary once this node has supported a candidate with a higher epoch.
 func (m *memData) accept(r appendRequest) error {
 	if m.c.Witness() {
 		return errors.New("a witness keeps nothing")
@@ -211,8 +215,9 @@ func (m *memData) handleLog(_ context.Context, _ string, body []byte) (any, erro
 	return slices.Clone(m.disk.logs[db]), nil
 }
 
-// fetch replaces the local log of db with another node's log. It drops trailing commits that are not part of
-// line, the cluster's history of primaries. It fails if this node has promised to reject the given epoch.
+// fetch replaces the local log of db with another node's log, without any trailing commits that are off the
+// given timeline. It fails if this node has already supported a candidate with a higher epoch than the given
+// one.
 func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Line) error {
 	var log []state.Position
 	if err := m.c.Call(ctx, from, "test.log", db, &log); err != nil {
@@ -334,9 +339,9 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence simulates making the databases read-only at the end of a term as primary. During a simulated crash it
-// fails, and the node counts as writable until its lease expires. It always succeeds on a sole voter and after
-// a switchover.
+// fence simulates making the databases read-only at the end of a term as primary. It normally succeeds. It
+// fails if the node is simulating a crash, has other voters, and has not already blocked writes for a
+// switchover. The test then treats the node as a writer until its lease expires.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -455,8 +460,9 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow replicates nothing. It checks that the given history of primaries is never older than one that this
-// node has seen before, even across restarts.
+// Follow only checks that the cluster's timeline never goes backward. Its newest epoch must be at least as high
+// as in earlier calls on this node, even across restarts. Commits reach this fake through the primary's RPCs
+// instead.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()

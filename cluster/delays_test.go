@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// A node that runs an older version can hold back elections after a quorum-loss recovery, but only for
-// joining.NoticeTime. That period starts again after a long pause between election attempts.
+// After "lsnode recover", an election that involves a node of an older version is postponed, so that excluded
+// nodes can be notified first. The postponement must end after joining.NoticeTime. A node that returns much
+// later must get a new postponement.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

@@ -13,10 +13,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// After a quorum is lost, "lsnode recover" continues the cluster on one node, in a much higher epoch, and drops
-// the other members. A dropped member may still try to become primary. It must never take over the high epoch
-// from a voter's response. Otherwise its commits would supersede those of the recovered cluster, also in the
-// archive. This file enforces the rule both when this node votes and when it tries to become primary.
+// After a quorum is lost, "lsnode recover" rebuilds the cluster on one node and drops the other members. The
+// rebuilt cluster uses much higher epochs, so that its commits supersede those of the dropped members, also in
+// the archive.
+//
+// A dropped member may still try to become primary. Normally a voter rejects an outdated candidate by reporting
+// its own epoch, and the candidate retries with a higher one. A dropped member must never do that, or its
+// commits would supersede those of the rebuilt cluster. This file prevents it on both the voter's and the
+// candidate's side.
 
 // ArchivedRecovery describes a run of "lsnode recover" on another node of this cluster, as recorded in the
 // archive. That command continues a cluster on one node after the quorum is lost.
@@ -38,9 +42,9 @@ func (c *Cluster) CheckRecovery(ctx context.Context) {
 // continued the cluster without it.
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
-// rejectDropped checks a request for this voter's database positions from a node that wants to become primary.
-// It rejects the request if the last "lsnode recover" dropped that node from this cluster, and then returns
-// either the response to send or an error. Otherwise it returns nil, nil.
+// rejectDropped refuses to support a candidate for primary that "lsnode recover" has dropped from this cluster.
+// For such a candidate, it returns either a rejection to send or an error. For any other candidate, it returns
+// nil, nil.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -49,22 +53,24 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The requesting node was dropped by "lsnode recover" and runs an older version. It understands only
-		// one rejection: "a higher epoch is promised". Report the requested epoch plus one, so that the node
-		// does not take over this cluster's much higher epoch. The node keeps retrying until this cluster's
-		// primary tells it that it was dropped.
+		// The candidate was dropped by "lsnode recover" but runs an older version. The only rejection it
+		// understands is "I have seen a higher epoch", after which it retries above that epoch. Revealing this
+		// cluster's real epoch would let the candidate overtake it, so report just one more than the
+		// candidate's epoch. The candidate keeps retrying until this cluster's primary tells it that it was
+		// dropped.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
-	// The requesting node was dropped by "lsnode recover", but it has been trying to become primary for longer
-	// than joining.NoticeTime. So the old cluster is probably still running. An epoch rejection would abort
-	// that node's election. Return an ordinary error instead, so that the election can proceed without this
-	// voter.
+	// The candidate was dropped by "lsnode recover", but it has kept campaigning for longer than it takes to
+	// learn that. So its cluster is probably still alive, and must not be left without a primary forever. A
+	// rejection would abort the election. Return an ordinary error instead, so that the candidate can win
+	// without this voter.
 	return nil, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
-// checkRecovered returns an error if a voter's response shows that "lsnode recover" has moved the voter to a
-// cluster that excludes this node. The error wraps [promise.ErrPromised] if this node's attempt to become
-// primary must end. After any other error, the attempt continues without that voter.
+// checkRecovered checks a voter's response for signs that "lsnode recover" has rebuilt the cluster without this
+// node. If so, the response must not count, and checkRecovered returns an error. If that error wraps
+// [promise.ErrPromised], this node must abort its attempt to become primary. Otherwise it may continue with the
+// remaining voters.
 func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionResponse) error {
 	c := d.c
 	var end bool
@@ -72,10 +78,10 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// The voter's much higher epoch shows that "lsnode recover" has moved it to another cluster. The voter
-		// runs an older version, which does not describe that recovery. If this node has not heard from its own
-		// primary for a while, give up becoming primary for now. The primary of the recovered cluster will soon
-		// make this node rejoin.
+		// The voter's epoch is so high that "lsnode recover" must have rebuilt the cluster without this node.
+		// The voter runs an older version, so its response lacks the details that this node needs to rejoin. If
+		// this node's own cluster has had an outage, abort the election for a limited time. That gives the
+		// rebuilt cluster's primary time to tell this node to rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -86,9 +92,10 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	return fmt.Errorf("query node %s: %w", c.NameOf(node), errRecoveredVoter)
 }
 
-// delays tracks, for each node, how long elections have been postponed because of that node, so that the
-// postponement can be limited. This happens when "lsnode recover" has split the cluster and a node in the other
-// part runs an older version. The zero value is ready to use. It is safe for concurrent use.
+// delays limits how long elections are postponed after "lsnode recover" has rebuilt the cluster without some of
+// its nodes. Older versions cannot report or detect such a recovery during an election. An election that
+// involves an older node is therefore postponed, so that the excluded nodes can be notified first. The time is
+// tracked per node. The zero value is ready to use, and it is safe for concurrent use.
 type delays struct {
 	mu     sync.Mutex
 	byNode map[string]delay // guarded by mu
@@ -97,9 +104,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within reports whether an election may still be postponed because of the given node, and records the attempt.
-// Elections may be postponed for [joining.NoticeTime], counted from the first call for that node. A gap of more
-// than NoticeTime between two calls restarts that period.
+// within reports whether an election that involves the given node may be postponed once more. The first call
+// for a node starts a period of [joining.NoticeTime], during which the result is true. If there are no calls
+// for that node for longer than NoticeTime, the next call starts a new period.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -73,7 +73,8 @@ func neverPrimary(t *testing.T, old []*node, before []int) {
 	}
 }
 
-// startTogether starts the nodes and returns how often each was primary before.
+// startTogether starts the nodes. It returns how many times each had been primary up to this call, so that a
+// test can detect later promotions.
 func startTogether(old []*node) (terms []int) {
 	for _, n := range old {
 		terms = append(terms, n.log.Count(" role=primary "))
@@ -82,10 +83,12 @@ func startTogether(old []*node) (terms []int) {
 	return terms
 }
 
-// Nodes that a quorum-loss recovery excluded must not elect their own primary, even if they are a quorum of the
-// old cluster. The test recovers one of three nodes and then starts the other two together. They must join the
-// recovered node. That node must later accept one of them as primary, even after it restarts from a snapshot
-// that lists them as excluded.
+// Nodes that "lsnode recover" has excluded must not elect their own primary, even if they are a quorum of the
+// old cluster. The test recovers one of three nodes and then starts the other two together. Both must rejoin
+// the recovered node's cluster.
+//
+// The test then stops the recovered node until another node is primary. On restart, the recovered node must
+// follow that primary, although its Raft snapshot still lists the primary as excluded.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

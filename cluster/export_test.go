@@ -12,5 +12,6 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	return c.Raft.Remove(ctx, id, since)
 }
 
-// Followed reports whether this node has heard from the current primary during its term.
+// Followed reports whether this node has granted the current primary a lease renewal since that primary was
+// promoted.
 func (c *Cluster) Followed() bool { return c.contacts.Followed(c.State().Primary) }

@@ -102,8 +102,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// The other two nodes now ignore incoming lease renewals, so the old primary cannot get a lease. Either of
-	// those two can get one, because it and the old primary form a quorum that grants its renewals.
+	// The two followers ignore lease requests from other nodes, so the old primary cannot reach a quorum. A
+	// follower still can: it grants its own request locally, and the old primary provides the second grant.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -111,9 +111,9 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn checks that a primary stays primary, in a new epoch, if it loses Raft leadership and
-// regains it before fencing its databases. Transferring leadership instead could pick a node that is far
-// behind.
+// TestReelectedGoesOn checks a primary that loses Raft leadership and wins it back before it has finished
+// stepping down. The node must become primary again, in a new epoch. A node that steps down normally passes
+// leadership on, but here that could pick a node that is far behind.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
@@ -124,8 +124,8 @@ func TestReelectedGoesOn(t *testing.T) {
 	other, epoch := w.others(old)[0], old.c.State().Primary.Epoch
 	closed := make(chan struct{})
 	closes := sync.OnceFunc(func() { close(closed) })
-	// The primary is about to block at the end of its term until the closed channel is closed. Release it even
-	// if the test fails, because a blocked node cannot stop.
+	// The hook below blocks the primary at the end of its term. Unblock it even if the test fails, because a
+	// blocked node cannot stop.
 	defer closes()
 	old.data.mu.Lock()
 	old.data.onTermEnd = func() { <-closed }
@@ -177,14 +177,14 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads checks that leadership goes to the node that has the commits which the others cannot fetch.
-// Two nodes fail to become primary, with a SourceError that names the third node as the holder of those
-// commits. They must transfer leadership to the third node more often than to each other.
+// TestSourceLeads checks that a candidate that cannot fetch missing commits passes Raft leadership to the node
+// that has them. Two of three nodes always fail to become primary, with a SourceError that names the third.
+// Most of their failures must be followed by an attempt of the third node.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	// Use the last node, because a leadership transfer without a target prefers earlier nodes. With an earlier
-	// node, the test could pass even if no transfer were aimed at that node.
+	// Let the last node be the one that has the commits. A leadership transfer without a target prefers the
+	// first nodes, so with one of those the test could pass by accident.
 	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {

@@ -10,10 +10,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// Found decides which of several identically configured nodes bootstraps the cluster. The expect argument is
-// the number of those nodes. If the result is true, the caller should call [Cluster.Bootstrap], and otherwise
-// [Cluster.Join]. Found retries until the decision is made or ctx is done. All nodes need the same token, the
-// same node count, and peers through which they find each other.
+// Found elects the founder of a new cluster among several identically configured nodes. It returns true if this
+// node should call [Cluster.Bootstrap], and false if it should call [Cluster.Join]. It retries until the
+// decision is made or ctx is done.
+//
+// The nodes discover each other through the peer addresses. They must all have the same token and expect the
+// same number of nodes.
 func (c *Cluster) Found(ctx context.Context, peers []string, expect int) (begin bool, err error) {
 	if !c.Fresh() {
 		return false, fmt.Errorf("bootstrap cluster: %w: %s", member.ErrNotFresh, c.ID())
@@ -87,6 +89,6 @@ func (c *Cluster) LivedThrough(at time.Time) bool { return c.joining.LivedThroug
 // cluster.
 type Origin = joining.Origin
 
-// Refused reports whether other nodes reject this node's token, because the token was rotated without this
-// node.
+// Refused reports whether other nodes reject this node's cluster token. That happens if this node missed a
+// token rotation and still has the old token.
 func (c *Cluster) Refused() bool { return c.joining.Refused() }

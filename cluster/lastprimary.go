@@ -50,16 +50,16 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.Notify()
 }
 
-// awaitLastPrimary waits for the last primary's database positions and adds them to answers. It waits only if
-// that primary is still a voter and this process granted it no lease renewal during its term. That happens, for
-// example, when this host restarts first after a power failure.
+// awaitLastPrimary waits for the previous primary's database positions and adds them to answers. The wait is
+// needed if this process never saw that primary in office, for example because this host restarted first after
+// a power failure. It is skipped if that primary is no longer a voter.
 //
-// The last primary needed a quorum to write, and any two quorums overlap. So if voters that store data form a
-// quorum of responses, one of them was in contact with that primary for as long as it wrote. The wait then ends
-// at the latest [member.StartTogether] after Open.
+// If a quorum of voters with databases has responded, the wait is short: it ends at the latest
+// [member.StartTogether] after Open. The previous primary needed a quorum to write, and any two quorums
+// overlap. So one of these voters was in contact with it for as long as it wrote.
 //
-// If the quorum depends on a witness, which stores no data, the last primary may be the only node with its
-// newest commits. The wait then has no timeout.
+// If the quorum depends on a witness, the voter in the overlap may be that witness, which stores no data. The
+// previous primary may then be the only node with its newest commits, so the wait has no timeout.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c

@@ -53,8 +53,8 @@ func (c *Cluster) Leave(ctx context.Context) error {
 }
 
 // addSuccessorVoter makes another member a voter, so that this node, the sole voter, can leave. The primary
-// normally demotes a second voter, because two voters are less available than one. That rule is suspended until
-// the returned function is called.
+// normally avoids having exactly two voters, because the failure of either would stop writes. It tolerates two
+// voters until the returned function is called.
 func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -101,8 +101,9 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		// This node is not primary yet. It may be delaying its promotion until the previous primary responds.
-		// If the request removes that node, end the wait. The caller retries the removal.
+		// Only a primary can remove a member, and this node is not primary yet. Its promotion may be waiting
+		// for the very node that is being removed, the previous primary. If so, stop waiting, so that the
+		// removal can succeed when the caller retries.
 		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}

@@ -45,9 +45,9 @@ func TestSoleVoterRestarts(t *testing.T) {
 	w.checkAcked(n)
 }
 
-// TestBootstrapGoesOn checks that a new cluster can continue an earlier one, which a cluster.Origin describes.
-// The new cluster must have the earlier cluster's ID and databases, and a much higher epoch. This must hold
-// even if the first bootstrap attempt failed partway.
+// TestBootstrapGoesOn checks that Bootstrap can re-create an earlier cluster, as after a restore from the
+// archive. The new cluster must keep the earlier ID and databases. Its epochs must jump far ahead, so that none
+// is reused. This must hold even if the first bootstrap attempt failed partway.
 func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}

@@ -16,8 +16,10 @@ const (
 	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
 	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
-	methodSent       = "cluster.sent"       // succeeds if the node's version supports state.Sent
-	methodRemoved    = "cluster.removed"    // sent by the leader to notify a node that it was removed
+	// methodSent succeeds if the node's version understands the Raft entries that record how far changed rows
+	// have been delivered.
+	methodSent    = "cluster.sent"
+	methodRemoved = "cluster.removed" // sent by the leader to notify a node that it was removed
 )
 
 // registerHandlers registers the RPC handlers of this package and of the components that Cluster runs. Package
@@ -50,9 +52,8 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// Remember that this process has heard from the current primary during its term. A node requests
-			// lease renewals even before its promotion, so check that the sender is already primary in this
-			// epoch.
+			// Remember that this process has seen the sender acting as primary. Candidates request leases too,
+			// so first check that the cluster state names the sender as primary of this epoch.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

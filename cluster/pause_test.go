@@ -36,8 +36,8 @@ func TestPause(t *testing.T) {
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
-			// Wait for a new Raft leader that does not become primary, because failover is paused. It raises
-			// the epoch before it notices the pause, and then keeps its databases read-only.
+			// Wait until another node has won the Raft election and has declined to become primary because
+			// failover is paused. Such a node shows a higher epoch but stays read-only.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

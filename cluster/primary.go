@@ -45,31 +45,35 @@ type primary struct {
 	switches chan *switchRequest
 
 	voters       *reconfig.Voters
-	finish       context.CancelCauseFunc  // ends this node's term as primary
-	stopRenewing context.CancelFunc       // stops renewing the lease
-	archive      *reconfig.ArchiveSession // renews the lease in the archive when the archive is needed as a voter
+	finish       context.CancelCauseFunc // ends this node's term as primary
+	stopRenewing context.CancelFunc      // stops renewing the lease
+	// archive lets this primary use the archive as the third voter of a two-host cluster, to renew its lease
+	// and store commits.
+	archive *reconfig.ArchiveSession
 }
 
 // switchRequest asks the primary to hand over to another node.
 type switchRequest struct {
 	ctx    context.Context // the requester's context
 	target string          // node ID
-	began  time.Time       // set just before writers are locked out
+	began  time.Time       // when the primary started to block writes for this switchover
 	// done receives the switchover's error, or nil once the target has all commits and Raft leadership was
 	// transferred. It is buffered.
 	done chan error
 }
 
-// run serves as primary until the term ends, for example because the lease or leadership is lost, the node
-// stops, or a switchover succeeds. It returns the switchover that ended the term, if any, and the cause. A
-// non-nil last result means that some databases may still be writable.
+// run serves as primary until the term ends, for example because the lease is lost or the node stops. It
+// returns three values:
+//   - the switchover that ended the term, or nil;
+//   - the reason why the term ended;
+//   - an error if some databases may still be writable.
 func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *switchRequest, cause, _ error) {
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// RunPrimary gets a separate context, which the goroutine below cancels once ctx is done. If this node is
-	// the only voter, the goroutine first lets any membership change finish. RunPrimary then sees the final
-	// voters when it decides whether to make the databases read-only.
+	// When RunPrimary is canceled, it makes the databases read-only unless this node is the only voter. That
+	// decision must not race with the addition of a voter. RunPrimary therefore gets its own context, which the
+	// goroutine below cancels only when that race is ruled out.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -79,8 +83,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases writable when its term ends. If other voters were added at that
-			// moment, one of them could become a second writer. So wait for any membership change in progress.
+			// A sole voter leaves its databases writable when its term ends. That is unsafe if voters are just
+			// being added: one of them could become primary, and two nodes would accept writes. Wait for any
+			// such change to finish, so that RunPrimary sees the new voters and makes the databases read-only.
 			// No new change can start, because ctx is done.
 			defer t.voters.Settle()()
 		}
@@ -172,10 +177,11 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond ends this node's term as primary and makes the next term's epoch exceed the given one. It is needed
-// when "lsnode recover" has split the cluster and the other part has archived commits in that epoch. If this
-// node is not primary, GoBeyond does nothing. It always returns an error, which is ErrNoPrimary unless the Raft
-// commit failed.
+// GoBeyond makes this primary step down, so that the next primary gets a higher epoch than the given one. It is
+// needed if a node outside the cluster has archived commits in the given epoch, which "lsnode recover" can
+// cause. If this node is not primary, GoBeyond does nothing.
+//
+// GoBeyond never returns nil. Even on success it returns ErrNoPrimary, because this node is no longer primary.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -190,7 +196,8 @@ func (t *primary) Epoch() uint64 { return t.epoch }
 // Voters implements [joining.Primary].
 func (t *primary) Voters() *reconfig.Voters { return t.voters }
 
-// primaries gives package joining access to this node's term and to its last contact with the primary.
+// primaries is an adapter for the joining package. It exposes this node's current term as primary, if any, and
+// the time of its last contact with a primary.
 type primaries struct{ c *Cluster }
 
 // Current returns this node's term as primary, or ErrNoPrimary. It implements [joining.Primaries].

@@ -24,8 +24,9 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// After the quorum-loss recovery, this node briefly writes as a one-node cluster while the other two nodes
-	// also have a primary. It therefore needs its own single-writer check.
+	// The recovered node is briefly primary of its own cluster, while the other two nodes have a primary as
+	// well. The test's shared referee would report that as two concurrent writers, so give this node a separate
+	// referee.
 	alone.referee = newReferee(t)
 	alone.start()
 	w.eventually("it hears of the others", func() bool {

@@ -2,8 +2,9 @@ package cluster_test
 
 import "testing"
 
-// A new node follows a leader that was excluded by a quorum-loss recovery and has since rejoined. The new
-// node first installs the recovery's Raft snapshot, which still lists that leader as excluded.
+// A new node must follow a leader that was once excluded from the cluster. In this test, "lsnode recover"
+// excludes two nodes, they rejoin, and one of them becomes leader. A new node then starts from an old Raft
+// snapshot, which still lists that leader as excluded.
 func TestNewNodeFollowsRejoinedLeader(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)

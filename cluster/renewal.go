@@ -32,15 +32,15 @@ type renewResponse struct {
 // would not count toward a quorum.
 var errReplica = errors.New("a read replica does not grant leases")
 
-// openVoter loads the promises that this node has stored as a voter, and creates the controller that adapts the
-// lease duration.
+// openVoter loads this node's voting state from disk: the highest epoch that it has supported, and the longest
+// lease that it may have granted. It also creates the controller that adapts the lease duration.
 func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// The cluster can adapt its lease duration to network delays. This node learns the current duration only
-	// when the replicated state is loaded or a renewal arrives. Until then, use the lease duration stored on
-	// disk.
+	// The cluster adapts its lease duration to network delays, and a node that has just started does not know
+	// the current value. Use the duration stored on disk until the Raft state or a request from the primary
+	// provides it.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -61,8 +61,8 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 // voters, since there may be many.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		// Request no longer a lease than the maximum that this node has stored on disk. After a restart, the
-		// node waits only that long for its earlier lease to expire.
+		// Cap the requested lease at the duration that this node has recorded on disk. After a restart, the
+		// node waits only for that duration before it assumes that its old lease has expired.
 		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
@@ -79,9 +79,10 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	}
 }
 
-// grant handles a primary's lease renewal on a voter and returns the granted duration. The duration is capped
-// by the configured timing and by the maximum lease that this voter has stored on disk. If the primary does not
-// accept a shorter lease, grant fails instead of shortening it.
+// grant handles a primary's request to renew its lease, and returns the duration that this voter grants. That
+// may be less than requested. It is limited by this node's timing setting, and by the duration that this node
+// would wait after a restart for its grants to expire. A primary of an older version cannot handle a shortened
+// lease, so it gets an error instead.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

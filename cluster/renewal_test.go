@@ -7,15 +7,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// A voter limits the lease that it grants. One limit comes from its timing setting, and the other is a maximum
-// stored on its disk. If a primary requests more, the voter grants a shorter lease. The voter rejects the same
-// request from an older binary, which would assume the full duration.
+// A voter grants a shorter lease than requested if the request exceeds its limits. One limit is its timing
+// setting, and the other is a maximum stored on its disk. A primary of an older version would not notice that
+// its lease was shortened, so the voter must reject its request instead.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
 		timing Timing
-		// recorded is the lease duration that the voter must grant after it has updated the maximum stored on
-		// its disk.
+		// recorded is the lease duration expected in the second round of requests. By then the voter has had
+		// the chance to raise its on-disk limit for leases.
 		recorded time.Duration
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})

@@ -11,14 +11,14 @@ import (
 // [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
-// ResumeDatabase stores in the replicated state the position from which this primary continues a database. It
-// is needed if no start position was stored for the database when this node became primary. The primary calls
-// it before it writes to the database's transaction log in this epoch. It does nothing if
-// [state.Line.Resumable] rejects the position.
+// ResumeDatabase records in Raft the position at which this primary takes over a database. Normally the
+// promotion records that position; this call covers a database that the promotion left out. The primary calls
+// it before it first writes to the database's transaction log. It does nothing if the position does not fit the
+// cluster's timeline; see [state.Line.Resumable].
 //
-// A node of an earlier version would exit on reading the Raft log entry, so nothing is stored unless every
-// member confirms support. Omitting the entry is safe. At worst, a replica that misses the whole term
-// needlessly quarantines commits that the cluster has.
+// A node of an older version would exit on reading this Raft entry, so nothing is recorded unless every member
+// understands it. That is safe. At worst, a replica that is offline for this primary's whole term later
+// mistakes valid commits for diverged ones and quarantines them.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -46,8 +46,8 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data directory does not belong to a cluster yet; bootstrap or join first")
 	}
-	// Open may already have found that this node cannot be a member. Return before the node announces itself to
-	// the leader.
+	// This node may have learned during Open that it must not take part, for example because it was removed
+	// from the cluster. If so, return before it announces itself to the leader.
 	if why := c.Removal(); why != nil {
 		return why
 	}
@@ -91,15 +91,16 @@ func (c *Cluster) Run(ctx context.Context, data Data) error {
 	return nil
 }
 
-// runRole runs one role until it ends. After an error, Run backs off before the next role.
+// runRole picks the role that fits this node's Raft state and runs it until it ends. An error makes the caller
+// pause before it tries again.
 func (c *Cluster) runRole(ctx context.Context, data Data) error {
 	changed := c.Raft.Changed()
 	switch {
 	case c.Raft.IsLeader():
 		return c.lead(ctx, data)
 	case c.SoleVoter():
-		// No other node can become primary, so the databases need not be made read-only as on a follower. Wait
-		// until Raft elects this node.
+		// This node is the only voter, so no other node can become primary. The databases can stay writable
+		// while it waits for Raft to elect it.
 		c.setRole(RoleCandidate, 0, "the only voter is waiting for Raft")
 		if err := c.Raft.StandAlone(); err != nil {
 			return err
@@ -288,12 +289,13 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm notifies the voters and passes on Raft leadership after this node's term as primary has ended. A
-// non-nil err argument means that the databases may still be writable. The voters are then not notified.
+// afterTerm runs when this node has stopped being primary. It tells the voters that writes have stopped, so
+// that they need not wait for the lease to expire. It skips that notice if err is not nil, because the
+// databases may then still be writable.
 //
-// After a switchover, leadership goes to the switchover target. Otherwise it goes to any other voter, with two
-// exceptions. This node stays leader if Raft has re-elected it meanwhile, or if "lsnode recover" on another
-// node has replaced this cluster.
+// It then transfers Raft leadership to the switchover target, if there is one, or else to any other voter.
+// Without a switchover, this node stays leader in two cases: Raft has re-elected it meanwhile, or "lsnode
+// recover" on another node has made this cluster obsolete.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
@@ -319,7 +321,8 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		return errors.Join(err, transferErr)
 	}
 	// If this node lost Raft leadership and has already won it again, it stays leader and tries to become
-	// primary again. Transferring leadership could pick a node that has just resumed and is far behind.
+	// primary again. A transfer could pick a node that is far behind, for example because its host was
+	// suspended.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
 	// Do not transfer leadership if "lsnode recover" on another node has replaced this cluster. A new leader
 	// might not know of the recovery, and could become primary of the obsolete cluster.
@@ -331,7 +334,8 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 	return err
 }
 
-// abortCandidacy handles a failed promotion. It transfers leadership if another node might succeed.
+// abortCandidacy handles this node's failure to become primary. If another node has a chance of becoming
+// primary, it passes Raft leadership on.
 func (c *Cluster) abortCandidacy(ctx context.Context, err error) error {
 	if lost := c.ignoreIfCanceled(ctx, nil); lost != nil || ctx.Err() != nil {
 		return lost
@@ -375,8 +379,8 @@ func (c *Cluster) awaitLeadershipLoss(ctx context.Context) error {
 	return nil
 }
 
-// ignoreIfCanceled returns err, or nil if ctx is done. Losing leadership or stopping is no reason to back
-// off.
+// ignoreIfCanceled returns err, or nil if ctx is done. An error would make the node pause before it starts its
+// next role. That pause is pointless if the node merely lost Raft leadership or is stopping.
 func (c *Cluster) ignoreIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		c.logger.Info("candidacy ended", "reason", context.Cause(ctx).Error())

@@ -185,7 +185,8 @@ func TestRotateToken(t *testing.T) {
 	late.configure = func(c *cluster.Config) { c.Token = now }
 	late.start(primary.c.Address())
 	w.eventually("gossip goes by the present token", func() bool { return primary.c.Alive(late.id) })
-	// A node that is started with a former token uses the current one from its data directory.
+	// Restart a node whose configuration still has a token from before the rotation. It must use the new token
+	// from its data directory instead.
 	other := w.others(primary)[1]
 	other.kill()
 	other.start()
@@ -341,7 +342,7 @@ func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.Rotation
 		if r.Phase == held {
 			<-release
 		}
-		_ = c.Keys.ConfirmArchive(ctx, r) // the loop retries on failure
+		_ = c.Keys.ConfirmArchive(ctx, r) // a failed confirmation is retried at the next poll
 	}
 }
 
@@ -362,9 +363,9 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if phase == state.RotationUse {
 			victim = third
 		}
-		// Keep the token rotation in this phase until the test has observed it. The first phase needs every
-		// node's confirmation, so killing a node blocks it. The later phases need the archiver's confirmation,
-		// which the test withholds.
+		// A token rotation advances through several phases. Stall it in the phase under test, so that the kill
+		// happens there. The first phase waits for every node, so stopping one node stalls it. The later phases
+		// wait for the archiver, whose response the test holds back.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

@@ -10,9 +10,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// NoteSent records in Raft how far changed rows have been delivered. An older version would exit on reading
-// that Raft entry, so NoteSent must fail until every member confirms support. After that, the recorded progress
-// must reach the second node.
+// NoteSent writes a kind of Raft entry that would make a node of an older version exit. In a two-node cluster,
+// the call must fail while the follower runs such a version or its version is unknown. Once the follower is
+// upgraded, the call must succeed and the entry must reach the follower.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
@@ -36,7 +36,8 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	if err := note("a"); err == nil || !strings.Contains(err.Error(), "lsnode remove n2") {
 		t.Fatalf("noted while it isn't known what n2 runs: %v", err)
 	}
-	answers(nil) // simulate the upgrade
+	// Simulate upgrading n2: it now confirms that it understands the new kind of Raft entry.
+	answers(nil)
 	if err := note("a"); err != nil || first.c.State().Sent[key] != "a" {
 		t.Fatalf("not noted: %v", err)
 	}

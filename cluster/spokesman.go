@@ -8,8 +8,8 @@ import (
 // Peer is a node's ID and address, for use by another process on a member's host.
 type Peer = succession.Peer
 
-// Peers returns the other voting hosts whose addresses are known. The guard, this node's watchdog process,
-// passes them to [Spokesman.TellFenced] if this node dies or hangs.
+// Peers returns the other voting hosts whose addresses are known. This node's watchdog process needs them if
+// the node dies or hangs: it then tells these hosts that the node has stopped writing.
 func (c *Cluster) Peers() []Peer {
 	var peers []Peer
 	for _, id := range c.VotingHosts() {
@@ -24,8 +24,8 @@ func (c *Cluster) Peers() []Peer {
 // node that has died or hangs. It does not listen on a port.
 type Spokesman = succession.Spokesman
 
-// NewSpokesman returns a Spokesman that authenticates as the given node. The caller passes the cluster token
-// from that node's data directory.
+// NewSpokesman returns an RPC client that contacts the voters on behalf of the given node, for example after
+// that node has died. The token is the cluster token from that node's data directory.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	return succession.NewSpokesman(token, node)
 }

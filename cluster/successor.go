@@ -17,9 +17,9 @@ type successorSearch struct {
 	full    map[string]bool // whether a disk is full, by ID, for each voter that was queried
 }
 
-// survey asks each reachable voting host, once per search, whether it has a full disk. A host that does not
-// respond is assumed to have free space. A wrong assumption is harmless: the host checks again as candidate
-// and can transfer leadership to another node.
+// survey asks the reachable voting hosts whether their disks are full, to help choose a switchover target. It
+// skips hosts that it has already asked. A host that does not respond is assumed to have free space. That is
+// harmless, because the chosen host checks its own disks before it becomes primary and can pass the role on.
 func (s *successorSearch) survey(ctx context.Context) {
 	c := s.term.c
 	var pending []string
@@ -42,12 +42,11 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose returns the switchover target. That is the node in the wanted argument, if it can take over, or the
-// best-ranked node that can if the argument is empty.
+// choose returns the switchover target. If the caller names a node, choose only checks that this node can take
+// over. Otherwise it picks the best-ranked node that can.
 //
-// If waitForBest is true, choose fails rather than pass over a better-ranked node that is reachable but not
-// caught up. The caller then retries. Shortly after an election, such a node may be up to date but not have
-// reported to the new primary yet.
+// Shortly after an election, the best node may seem to lag only because it has not reported to the new primary
+// yet. If waitForBest is true, choose then fails instead of picking a worse node, and the caller retries.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
@@ -82,9 +81,9 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	return "", errors.Join(errs...)
 }
 
-// check returns an error if the given node cannot take over as primary. It also rejects a node with a full disk
-// if another possible primary has free space. The current primary counts as a possible primary unless it is
-// leaving.
+// check returns an error if the given node should not take over as primary. The node must be eligible. A node
+// with a full disk is accepted only if there is no alternative with free space. Keeping the current primary is
+// such an alternative, unless that primary is leaving.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
 	if err := s.term.checkEligible(node, voters); err != nil {

@@ -54,7 +54,8 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 	}
 	w.neverPrimary(full)
 
-	// If only the primary has free space, a switchover is refused, but StepDown still hands over.
+	// Fill the disks of all followers. A switchover must now be refused, because the current primary is the
+	// better choice. StepDown is for a primary that cannot stay, so it must hand over anyway.
 	old := w.primary()
 	for _, n := range w.others(old) {
 		n.setFull(true)

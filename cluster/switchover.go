@@ -66,9 +66,8 @@ func (c *Cluster) requestSwitchover(ctx context.Context, to string,
 }
 
 // promotedMeanwhile reports whether the target of a failed switchover has become primary anyway, through a
-// concurrent switchover or failover. It waits a limited time for this node's cluster state to show the target
-// as primary. It returns false immediately unless err is ErrIsPrimary or a retryable error other than
-// ErrUnreachable.
+// concurrent switchover or failover. If the switchover's error suggests such a change of primary, it waits a
+// limited time for the change to reach this node. For other errors, it returns false immediately.
 func (c *Cluster) promotedMeanwhile(ctx context.Context, target string, err error) bool {
 	wait := c.Timing().Lease + preferredWait // a change of primary may be in progress
 	switch {
@@ -152,9 +151,10 @@ func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	}
 }
 
-// notifyFenced tells the voting hosts that no primary of the given epoch or an earlier one can write anymore.
-// They then need not wait for the lease to expire. notifyFenced waits at most one lease renewal interval for
-// their responses. A voter that misses the notice waits for the lease as usual.
+// notifyFenced tells the other voters that no primary of the given epoch or an earlier one can write anymore.
+// This lets them elect a new primary without waiting for the lease to expire. The notice also says how the last
+// term ended. notifyFenced waits at most one lease renewal interval for responses. A voter that misses the
+// notice waits for the lease as usual.
 func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)

@@ -75,7 +75,8 @@ func TestSwitchoverIsRefused(t *testing.T) {
 	}
 }
 
-// A switchover chooses the highest priority, but never a node that declines promotion.
+// A switchover without a named target picks the node with the highest priority, skipping nodes that decline to
+// be primary.
 func TestSwitchoverPrefers(t *testing.T) {
 	t.Parallel()
 	w := startThree(t)

@@ -26,7 +26,9 @@ func newStallable(t *testing.T, quiet time.Duration) *stallable {
 	configure := func(c *cluster.Config) {
 		c.TimingQuiet = quiet
 		c.LeaseTiming = func(epoch uint64, deadline time.Duration, timing lease.Timing) {
-			// A stalled node cannot stop its own writes, so simulate the guard process, which enforces the deadline.
+			// A stalled primary cannot stop its own writes when its lease expires. In production, a watchdog
+			// process does that. Simulate the watchdog by passing each lease deadline to the test's check for
+			// concurrent writers.
 			w.referee.guard(epoch, deadline)
 			w.margin.Store(max(w.margin.Load(), int64(timing.Margin)))
 			// Sleeping here delays lease renewals, because this callback runs with the promise.Keeper locked.
@@ -50,9 +52,9 @@ func (w *stallable) changed(cause state.TimingCause) bool {
 	})
 }
 
-// stallUntil repeatedly stalls the primary's lease renewals, until all nodes know that the cluster's lease
-// timing was changed for the given cause. The length and interval arguments say how long each stall lasts and
-// how often one starts. Stalls start only while the cluster uses the shortest lease (lan).
+// stallUntil keeps delaying the primary's lease renewals until the cluster reacts by changing its lease
+// duration. It returns once every node has recorded a change with the given cause. Each stall has the given
+// length, and one starts per interval, but only while the cluster still uses its shortest lease.
 func (w *stallable) stallUntil(cause state.TimingCause, length, interval time.Duration) {
 	var last time.Time
 	w.eventually("a change of level because of "+string(cause), func() bool {

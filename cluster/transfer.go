@@ -5,9 +5,10 @@ import (
 	"fmt"
 )
 
-// TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works on a primary that
-// is the only voter. That is common in a cluster of two hosts. TransferPrimary then first makes the target a
-// voter. The new primary later demotes this node, so that there is one voter again.
+// TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works if this primary is
+// the only voter. A two-host cluster often has only one voter, because with two the failure of either host
+// would stop writes. TransferPrimary then makes the target a second voter for the switchover. The new primary
+// later takes away this node's vote.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

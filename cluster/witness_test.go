@@ -12,8 +12,8 @@ import (
 func asWitness(c *cluster.Config) { c.Witness = true }
 
 // startTwoWithWitness starts two nodes with databases and a witness, a voter without databases. It returns once
-// all three vote and the second node has heard from the primary. Tests that kill the primary need that contact.
-// Without it, the second node would wait for the primary to return instead of taking over.
+// all three vote and the second node has heard from the primary. A node that never heard from the primary might
+// lack its commits, so it would refuse to take over when a test kills the primary.
 func startTwoWithWitness(t *testing.T, timing cluster.Timing) (w *testCluster, first, second, witness *node) {
 	w = newTestCluster(t)
 	w.timing = timing
@@ -57,7 +57,8 @@ func TestWitnessMakesMajority(t *testing.T) {
 }
 
 // TestWitnessPassesOn checks that a witness, a voter without databases, transfers Raft leadership to another
-// node after winning an election. The next primary's epoch must exceed the old primary's by at most two.
+// node after winning an election. The cluster must get a new primary without a series of failed attempts. Each
+// attempt uses up an epoch, and the test tolerates one extra.
 func TestWitnessPassesOn(t *testing.T) {
 	t.Parallel()
 	w, _, _, witness := startTwoWithWitness(t, stableTiming)

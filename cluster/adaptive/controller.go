@@ -29,15 +29,17 @@ type Controller struct {
 	member  *member.Member
 	config  Config
 	started time.Duration
-	stalls  chan stall // queues at most one report of late renewals for the leader
+	// stalls queues at most one report to send to the Raft leader. The report says that this node lost the
+	// primary role while a lease renewal was late.
+	stalls chan stall
 
 	mu          sync.Mutex         // held while the leader decides whether to change the cluster's lease timing
 	settings    map[string]setting // each member's last reported timing setting, by ID; guarded by mu
 	lastWarning string             // the last logged reason why the lease timing could not change; guarded by mu
 }
 
-// New returns the controller for member m. The controller reports the time since this call to the Raft leader
-// as the node's uptime.
+// New returns the controller for member m. The node's uptime, which the Raft leader can query, is measured from
+// this call.
 func New(m *member.Member, config Config) *Controller {
 	return &Controller{member: m, config: config, started: clock.Now(), stalls: make(chan stall, 1),
 		settings: map[string]setting{}}
@@ -65,9 +67,9 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// A voter grants no lease longer than a maximum stored on its disk. Call Limit only for its side
-			// effect of raising that maximum in the background. Ideally the maximum is stored before the
-			// primary requests the longer lease.
+			// A voter grants no lease longer than a maximum stored on its disk. Limit raises that maximum in
+			// the background if necessary; its result is not needed here. Starting now gives the write a chance
+			// to finish before the primary requests the longer lease.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// setting is a member's configured timing. The leader requests it by RPC. It is not part of the replicated
-// state, because a leader of an older version would discard the unknown field.
+// setting is a member's configured timing. The leader requests it by RPC. It is not stored with the member's
+// entry in the Raft state, because a leader of an older version would drop it from that entry.
 type setting struct {
 	Auto   bool          `json:"auto"`
 	Lease  time.Duration `json:"lease"`
@@ -58,17 +58,18 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns the change of timing level (the cluster's lease duration preset) to commit, or nil if there is
-// none. The wanted argument is the change proposed because of lease renewal delays, if any. The error says why
-// a change is not possible now.
+// decide returns the change of the cluster's lease duration to commit, or nil if there is none. The caller may
+// propose a change, based on how late lease renewals have been. The error says why a change is not possible
+// now.
 //
-// An explicit --timing setting takes precedence over the proposed change, but only on a member that may vote.
-// If several such members have one, the shortest lease wins, because every voter can grant it.
+// A member that was started with a fixed --timing value overrides the proposal, unless it is configured as a
+// nonvoter. If several members have fixed values, the shortest lease wins. A voter can grant a shorter lease
+// than its own setting, but not a longer one.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
-		// explicit is the member whose fixed (not auto) --timing setting has the shortest lease. Members that
-		// may not vote are ignored.
+		// explicit is the member whose fixed --timing value decides the cluster's lease duration, if any. Among
+		// several, it is the one with the shortest lease. Members configured as nonvoters are ignored.
 		explicit state.Node
 		unknown  error
 		anyAuto  bool
@@ -89,9 +90,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// A member that has never reported its timing may run an old binary without adaptive timing, so change
-	// nothing. This applies only to the cluster's first timing change. That change requires support from every
-	// member, and old binaries cannot join afterward.
+	// A member that has not reported its timing might run an old version, which would exit on reading a timing
+	// change. So the cluster's first change must wait for that member. Later changes need not wait: the first
+	// one showed that all members are new enough, and old versions cannot join after it.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
@@ -99,8 +100,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// The cluster's timing was pinned by some member's explicit --timing setting. That member may be one whose
-	// setting is unknown, so keep the timing until every member has reported its setting.
+	// The lease duration is pinned because some member once reported a fixed --timing value. No known setting
+	// is fixed now, but a member that has not responded may still have one. Keep the pin until all members have
+	// responded.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -110,9 +112,10 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits a change of timing level (the cluster's lease duration preset) if [decide] returns one.
-// The wanted argument is the proposed change, and the from argument is the level on which that proposal was
-// based. The proposal is ignored if the cluster is no longer at that level.
+// changeLocked commits a change of the cluster's lease duration, if one is due. The caller may propose a change
+// and names the timing level that the proposal starts from. The proposal is dropped if the cluster has left
+// that level. The members' fixed --timing values can override the proposal, or cause a change without one; see
+// [decide].
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()

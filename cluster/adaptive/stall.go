@@ -14,21 +14,21 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// stall reports that a primary lost its role while a lease renewal was late. The Raft leader may respond by
-// lengthening the lease. The former primary keeps the report only in memory, so a crash of the primary does not
-// lengthen the lease.
+// A stall is a report that a primary lost its role while a lease renewal was late. The Raft leader may respond
+// by lengthening the lease. The report is kept only in memory, so a primary that crashed sends none. A longer
+// lease would not have helped that primary.
 type stall struct {
 	Name  string        `json:"name"`  // the node's name
 	Level lease.Level   `json:"level"` // the lease duration preset in force when the primary lost its role
 	Delay time.Duration `json:"delay"` // how late the lease renewal was when the primary lost its role
-	Age   time.Duration `json:"age"`   // time since the stall began, when the report was sent
+	// Age is how long before the sending of this report the lease renewal became late.
+	Age   time.Duration `json:"age"`
 	began time.Duration
 }
 
-// Deposed records that this node lost the primary role while a lease renewal was late by the given delay. The
-// report is queued and sent to the Raft leader as soon as there is one. Deposed does nothing if this node's
-// timing is not automatic or already has the longest lease. It also does nothing if an earlier report is still
-// queued.
+// Deposed queues a report for the Raft leader, saying that this node lost the primary role while a lease
+// renewal was late by the given delay. The leader may then lengthen the lease. Nothing is queued if this node's
+// timing is fixed, if the lease is already at its maximum, or if an earlier report is still queued.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -71,10 +71,10 @@ func (c *Controller) report(ctx context.Context, s stall) {
 	}
 }
 
-// raiseAfter runs on the Raft leader when a former primary reports late lease renewals. It moves the cluster to
-// a timing level (a preset) with a longer lease, unless the lease is already long enough. It ignores the report
-// unless a quorum of the voters has been running since the renewals became late. A repeated report changes
-// nothing, because the new level is computed from the level in the report.
+// raiseAfter lengthens the cluster's lease after a primary lost its role because a lease renewal was late. It
+// runs on the Raft leader, which receives the former primary's report. It does nothing if the lease is already
+// long enough, so a repeated report is harmless. It also does nothing if too many voters were down for a
+// quorum, because a longer lease would not have helped.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err
@@ -93,9 +93,9 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has been running for longer than age. If not, the
-// primary was deposed because the other nodes were down, and a longer lease would not have helped. The archive
-// and nodes of older versions report no uptime, and count as running.
+// quorumSurvived reports whether a quorum of the voters has been up for longer than the given duration. The
+// caller passes the time since a primary's lease renewals became late, to tell a slow network from voters that
+// were down. The archive and nodes of older versions report no uptime, and count as up.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {
