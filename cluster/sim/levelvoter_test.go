@@ -29,10 +29,11 @@ type levelNode struct {
 	// level selects the lease duration that this node uses. It may differ from the cluster's level.
 	level lease.Level
 	voter *lease.Voter
-	// stored is what this voter knows its file to contain: the longest lease duration that it may grant. It is
-	// zero during a write of the file and after a failed write.
-	stored  time.Duration
-	writing *levelRecord // the maximum lease duration that is being written to disk, or nil
+	// stored is the maximum lease duration that this voter knows to be saved on its simulated disk. It is zero
+	// while a write is in progress and after a failed write.
+	stored time.Duration
+	// writing holds the data of the disk write in progress, or nil if there is none.
+	writing *levelRecord
 	// waitEnd is the time, on the node's clock, by which all leases from before its last restart have expired.
 	waitEnd time.Duration
 	// heldLong is the time, on the node's clock, by which the long leases that this voter has granted expire. A
@@ -40,8 +41,8 @@ type levelNode struct {
 	heldLong time.Duration
 	levelPrimary
 
-	// writable is the time, on the node's clock, until which applications can write. A crash does not reset
-	// it, because applications keep running until the guard process stops them.
+	// writable is the time, on the node's clock, until which applications can write. It survives a crash of
+	// lsnode, because applications are separate processes and keep running.
 	writable time.Duration
 }
 
@@ -54,7 +55,8 @@ type levelRecord struct {
 	raised bool
 }
 
-// levelSetting is how an operator started a node. The zero value is --timing auto.
+// levelSetting holds the --timing flag and the lsnode version with which a node was started. The zero value is
+// the current version with --timing auto.
 type levelSetting struct {
 	fixed bool
 	base  lease.Level
@@ -96,9 +98,9 @@ func (n *levelNode) chooseSetting() levelSetting {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// Downgrade to an older binary with --timing lan, unless the lease duration on disk was set with
-		// --timing wan. The older binary would start without waiting for such a long lease to expire, and the
-		// model leaves that case out.
+		// Simulate a downgrade to an older binary. Skip it if the disk still records a long lease from --timing
+		// wan. The older binary would not wait for such a lease to expire, and this model does not cover that
+		// case.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -121,7 +123,8 @@ func (n *levelNode) start() {
 	}
 	n.up, n.level, n.stored = true, n.setting.base, n.record.lease
 	n.generation++
-	n.writable = 0 // a starting node closes its databases to writers
+	// A node always starts with read-only databases.
+	n.writable = 0
 	n.voter = lease.NewVoter(base, n.promised, n.clock())
 	n.waitEnd, n.heldLong = n.clock()+n.record.lease, 0
 	switch {
@@ -158,8 +161,8 @@ func (n *levelNode) learnLevel() {
 	}
 }
 
-// maintainRecord keeps the voter's file up to date with the longest lease duration that the voter may grant. It
-// checks periodically and retries failed writes. Only one write runs at a time.
+// maintainRecord periodically saves to the simulated disk the longest lease duration that this voter may grant.
+// It retries failed writes. Only one write runs at a time.
 func (n *levelNode) maintainRecord() {
 	again := func() { n.after(n.w.between(0, 200*ms), n.maintainRecord) }
 	before, next := n.voter.Record(), n.nextRecord()
@@ -189,9 +192,9 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite completes the disk write of a new maximum lease duration for this voter. The arguments are the
-// old and the new duration. The voter may grant longer leases only if the write succeeded, unless the test
-// injects the grantUnstored bug.
+// finishWrite runs when a voter has finished trying to save a new limit on lease durations to its disk. The
+// arguments are the old and the new limit. A higher limit takes effect only if the write succeeded, unless the
+// test disables that safety rule.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:
@@ -211,8 +214,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the maximum lease duration that the voter should store on disk. If the test injects the
-// lowerPromised or lowerStarting bug, it lowers the duration while longer leases may still be valid.
+// nextRecord returns the longest lease duration that the voter must remember across a restart. Some tests
+// inject a bug here, which lowers the result before earlier long leases have expired.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)

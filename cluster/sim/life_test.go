@@ -17,14 +17,15 @@ type life struct {
 	number int
 	state  *state.State
 	logs   map[string][]state.Position // each member's log, by ID; all members vote
-	acked  []state.Position            // the log up to the last commit that a quorum had, which no failover may lose
-	key    []byte                      // key derived from this cluster's token, which proves ownership of the archive
-	// hidden makes this cluster unreachable for outside nodes. Such a node can then bootstrap a second cluster
-	// from the archive without noticing that this one still runs.
+	// acked lists the acknowledged commits, in order. No failover may lose them.
+	acked []state.Position
+	key   []byte // key derived from this cluster's token, which proves ownership of the archive
+	// hidden makes this cluster unreachable for a new node that checks whether it still runs. The new node then
+	// assumes that the cluster is gone, and bootstraps a second one from the archive.
 	hidden bool
 
-	// ownershipTTL counts down the calls to checkOwnership that reuse the last successful check of who owns the
-	// archive.
+	// ownershipTTL simulates caching the answer to "does this cluster own the archive?". Each check decrements
+	// it, and the archive is read again when it reaches zero.
 	ownershipTTL    int
 	recordedMembers []owner.Member // members last recorded in the archive
 	recordedEpoch   uint64         // epoch last recorded in the archive
@@ -61,9 +62,9 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID whose hash in state.Beyond differs from those of all earlier IDs.
-// state.Beyond uses that hash to choose the first epoch of a recovered or restored cluster. About one pair of
-// IDs in 5,000 collides, which could give two clusters the same epochs.
+// newNodeID returns a random node ID, avoiding hash collisions with earlier IDs. A recovered or restored
+// cluster derives its first epoch from a hash of the node ID. About one pair of IDs in 5,000 collides, which
+// could give two clusters the same epochs.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -123,8 +124,8 @@ func (a *archiveWorld) failover(l *life) {
 	}
 }
 
-// write commits a few transactions, replicates them to random members, and acknowledges them if a quorum
-// has them.
+// write commits a few transactions on the primary and replicates its log to random members. The transactions
+// count as acknowledged if they reach a quorum.
 func (a *archiveWorld) write(l *life) {
 	self := l.state.Primary.Node
 	log := l.logs[self]
@@ -188,8 +189,8 @@ func (a *archiveWorld) join(l *life) {
 	l.add(a.newNodeID(), log)
 }
 
-// rotate simulates a change of the given cluster's token, from which the key that proves ownership of the
-// archive is derived. The cluster keeps its old key if the archive rejects the change.
+// rotate simulates replacing a cluster's secret token. The cluster's key for the archive is derived from the
+// token, so that key changes too. The cluster keeps its old key if the archive rejects the change.
 func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

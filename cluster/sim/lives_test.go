@@ -9,17 +9,18 @@ import (
 // rules keep an old cluster from interfering with a new one that was bootstrapped from the archive. Each true
 // field injects one bug.
 type lifeRules struct {
-	// noFloor injects a bug: the archive's ownership check ignores epochs. An old cluster can then keep writing
-	// there after a new cluster was bootstrapped from the archive.
+	// noFloor injects a bug: an old cluster can keep writing to the archive after a new cluster was
+	// bootstrapped from it. The archive's minimum epoch, which should lock the old cluster out, is ignored.
 	noFloor bool
-	// newest injects a bug: when a cluster claims the archive, it reports its current epoch as its first epoch.
-	// An old cluster can then look newer than the cluster that replaced it.
+	// newest injects a bug: an old cluster can take the archive back from the cluster that replaced it. The
+	// archive should go to the cluster that was created later. With the bug, a cluster's current epoch is used
+	// in place of the epoch in which it was created.
 	newest bool
 	// sameEpochs injects a bug: the first epoch after a recovery or restore does not depend on the node's ID.
 	// Two clusters can then use the same epochs.
 	sameEpochs bool
-	// anyProof injects a bug: an old cluster can change the archive's ownership key after a newer cluster has
-	// taken over the archive.
+	// anyProof injects a bug: an old cluster can still change the secret key that grants write access to the
+	// archive, even after a newer cluster has replaced it.
 	anyProof bool
 }
 

@@ -43,12 +43,13 @@ type node struct {
 	// floor is the highest epoch reported by a voter that rejected this node's candidacy. The next candidacy
 	// must exceed it.
 	floor uint64
-	// confirmed means that this node has learned, since its last start, how far the replicated state has
-	// advanced. It learns that from the leader or by committing its own candidacy. Until then its state may be
-	// stale, and it must not truncate its log based on it.
+	// confirmed is set once this node has been in touch with a current Raft leader since it started, or has
+	// itself committed a candidacy as leader. Until then, its copy of the cluster state may be stale, so it
+	// must not truncate its log.
 	confirmed bool
-	// minState holds lower bounds for two values in the replicated state: the highest epoch and the primary's
-	// epoch. This node treats its copy of the state as stale until both values reach their bounds.
+	// minState lets this node tell when its copy of the cluster state has caught up. Element 0 is the highest
+	// epoch known to be assigned to any candidate. Element 1 is the epoch of the latest known primary. The copy
+	// is stale until it has reached both.
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
 	// settled is the epoch of the primary that this node follows. It is set only once the node has discarded
@@ -115,7 +116,8 @@ func (n *node) start() {
 	n.checkDuplicates()
 	n.restartRaft()
 	if !n.soleVoter() {
-		n.writableUntil = 0 // a starting node closes its database to writers
+		// The node starts with a read-only database.
+		n.writableUntil = 0
 	}
 	n.announce()
 }
@@ -190,9 +192,11 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// announce asks the Raft leader for the current epochs, so that this node can tell when its copy of the
-// replicated state has caught up. It retries until it gets a response. The leader first commits an empty entry,
-// because a deposed leader with stale state could not do so.
+// announce asks the Raft leader for the cluster's latest epochs, and retries until it gets a response. This
+// node uses them to tell when its own copy of the cluster state has caught up.
+//
+// A deposed leader might respond with stale values. The leader therefore first commits an empty entry, which
+// proves that it is still the leader.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -235,9 +239,8 @@ func (n *node) following() (state.Primary, bool) {
 	return s.Primary, current && n.leading == 0 && s.Primary.Epoch != 0 && s.Primary.Node != id(n.i)
 }
 
-// stateChanged starts following a new primary, if the replicated state names one. After a random delay, it
-// discards the log entries that a failover has excluded from the cluster's history. It uses the history as it
-// was at the time of the call.
+// stateChanged starts following a new primary, if the cluster state names one. After a random delay, the node
+// then drops any commits that the failover discarded.
 func (n *node) stateChanged() {
 	p, ok := n.following()
 	if !ok || n.settling == p.Epoch {
@@ -269,7 +272,8 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	if to == n && n.soleVoter() {
-		// This node is the only voter, so no other node can hold a lease and there is nothing to wait for.
+		// A sole voter does not have to wait for another node's lease to expire. Skip the wait by marking the
+		// previous primary as stopped.
 		n.voter.Fenced(line.Newest())
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())

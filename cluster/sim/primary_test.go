@@ -86,8 +86,8 @@ func (n *node) handOver(to int) {
 	n.call(to, func(t *node) { t.campaign() })
 }
 
-// lead campaigns for primary, and retries while this node is the Raft leader in the given term. A node that
-// plays a witness or the archive cannot be primary, and hands leadership over instead.
+// lead tries to make this node primary, and retries for as long as it is the Raft leader in the given term.
+// Simulated witnesses and archive voters cannot be primary, so they hand leadership to a random node instead.
 func (n *node) lead(term int) {
 	if !n.raft.leader || n.raft.term != term {
 		return
@@ -221,8 +221,8 @@ func (n *node) leaseHeld() bool {
 	return n.holder.Valid(n.clock())
 }
 
-// superseded reports whether a later Raft term has started. The newest Raft configuration may then come
-// from another leader, so this primary must not count its voters toward a quorum.
+// superseded reports whether a newer Raft term has started since this node was elected. Another leader may then
+// have changed the set of voters, so this primary must stop counting quorums.
 func (n *node) superseded() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
 
 func (n *node) refresh() {
@@ -287,9 +287,11 @@ func (n *node) promises(epoch uint64) bool {
 	return true
 }
 
-// serve opens the database for writes once the lease is held. The promotion may have recorded no start position
-// for the database, because no responding voter had its data. In that case, serve first registers the database
-// in the replicated state as starting in this epoch. Otherwise its new commits would count as diverged.
+// serve makes the database writable once this new primary holds the lease.
+//
+// If no voter had any data at the election, the cluster state may have no entry for the database in this epoch.
+// serve then first records that the database starts out empty. Without that entry, the new commits would later
+// look as if a failover had discarded them.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -330,8 +332,8 @@ func (n *node) initDatabase(epoch uint64) {
 	n.after(300*ms, func() { n.initDatabase(epoch) })
 }
 
-// awaitDatabaseInit polls until this node's copy of the replicated state shows that the database starts in this
-// epoch. It then calls serve to open the database for writes.
+// awaitDatabaseInit waits for the Raft command that initializes the database in this epoch to be applied on
+// this node. It then makes the database writable.
 func (n *node) awaitDatabaseInit(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -462,8 +464,8 @@ func (n *node) changeVoters(epoch uint64) {
 	})
 }
 
-// toggle asks Raft to add or remove a node's vote, if mayChange allows it. The primary may stop waiting
-// before the change is committed.
+// toggle asks Raft to add or remove a node as a voter, if the change is safe. The primary waits for the change
+// to commit, but gives up after a random timeout. The change may still take effect afterwards.
 func (n *node) toggle(epoch uint64, node int) {
 	voters, index := n.voters()
 	if !n.mayChange(voters, node) {
@@ -489,10 +491,11 @@ func (n *node) toggle(epoch uint64, node int) {
 	n.after(n.w.between(10*ms, []time.Duration{100 * ms, 4000 * ms}[n.w.rand.IntN(2)]), over)
 }
 
-// mayChange reports whether a node may gain or lose its vote without risking acknowledged commits. An ordinary
-// node gains a vote only if it has all those commits and has recently renewed the primary's lease. Removing a
-// voter, or adding a witness or the archive, has a different condition. Every quorum of the resulting voters
-// must include a node that has all those commits.
+// mayChange reports whether a node can be added or removed as a voter without risking acknowledged commits.
+//
+// A regular node can be added if it is responsive and has every acknowledged commit. Witnesses and the archive
+// voter join without data. Adding one of those, or removing any voter, is safe only if every resulting quorum
+// includes an up-to-date node.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -33,7 +33,8 @@ func (s set) ids() []string {
 type entry struct {
 	term    int
 	command *state.Command
-	voters  set // non-empty for a configuration entry
+	// voters is the new set of voters if this entry changes the Raft configuration, and empty otherwise.
+	voters set
 }
 
 // result is the result of applying a committed entry.
@@ -70,8 +71,7 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	// based is the Raft log index of the voter configuration that the primary saw when it decided to add or
-	// remove the voter.
+	// based is the Raft log index of the configuration that was current when the primary requested this change.
 	based int
 	done  func()
 }
@@ -233,7 +233,8 @@ func (n *node) follow(leader *node, term int, entries []entry, known int) {
 	n.apply()
 }
 
-// advanceCommit commits up to the newest entry of the leader's own term that a quorum has.
+// advanceCommit raises the leader's commit index to the last entry that is stored on a quorum. As Raft
+// requires, that entry must be from the leader's own term.
 func (n *node) advanceCommit() {
 	r := &n.raft
 	voters, _ := n.voters()

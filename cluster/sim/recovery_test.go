@@ -11,23 +11,24 @@ import (
 // They keep the removed hosts from replacing the recovered cluster when they return. Each true field
 // disables one rule.
 type recoveryRules struct {
-	// noPeerCheck injects a bug: the hosts that "lsnode recover" removed do not ask the recovered host before
-	// they elect a primary.
+	// noPeerCheck injects a bug. Hosts that return after "lsnode recover" ran elsewhere should learn of it from
+	// the recovered host. With the bug, they skip that check and elect a primary of their own.
 	noPeerCheck bool
-	// noArchiveCheck injects a bug: the hosts that "lsnode recover" removed elect a primary without checking
-	// whether the archive records that recovery.
+	// noArchiveCheck injects a bug. Hosts that return after "lsnode recover" ran elsewhere should learn of it
+	// from the archive. With the bug, they skip that check and elect a primary of their own.
 	noArchiveCheck bool
-	// epochDecides injects a bug: the hosts that "lsnode recover" removed can take the archive from the
-	// recovered host just by reaching a higher epoch.
+	// epochDecides injects a bug. After "lsnode recover", the recovered host has the right to write to the
+	// archive. With the bug, the removed hosts regain that right just by reaching a higher epoch.
 	epochDecides bool
-	// refusalStays injects a bug: once a cluster created by "lsnode recover" is denied the archive, the denial
-	// is permanent. It should end when the hosts that were using the archive have joined that cluster.
+	// refusalStays injects a bug. If "lsnode recover" is run while the old cluster still works, the recovered
+	// host may not write to the archive. That ban should end once the old hosts have joined the recovered host.
+	// With the bug, it is permanent.
 	refusalStays bool
 	// ignoreLived injects a bug: a healthy cluster dissolves and joins a host on which "lsnode recover" was run
 	// by mistake.
 	ignoreLived bool
-	// forgetMissed injects a bug: "lsnode recover" ignores an earlier recovery on another host that the archive
-	// records. The two recoveries can then use the same epochs.
+	// forgetMissed injects a bug: when "lsnode recover" is run a second time on a different host, it ignores
+	// the epoch of the first run. The two resulting clusters can then use the same epochs.
 	forgetMissed bool
 }
 

@@ -89,9 +89,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// This case reproduces the lost commit of figure 8 in the Raft paper. It injects two bugs, because
-		// neither loses a commit alone. The primary acknowledges commits of earlier epochs, and candidates use
-		// log entries that an earlier failover discarded.
+		// This case reproduces the lost commit of figure 8 in the Raft paper, which takes two bugs. First, a
+		// primary acknowledges a commit from an earlier epoch as soon as a quorum has it. Second, a later
+		// election prefers a log that a failover had discarded, and so overwrites that commit.
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,16 +23,20 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	// old holds the hosts that "lsnode recover" removed, and recovered is the host on which it ran. Each
-	// becomes nil when it joins the other. If a second recovery runs on one of the old hosts, old becomes nil
-	// and that host replaces recovered.
+	// old and recovered are the two clusters that exist after "lsnode recover": the removed hosts, and the host
+	// that ran the command. When the clusters merge, the field of the absorbed cluster becomes nil. After a
+	// second recovery, only the newly recovered cluster remains.
 	old, recovered *side
-	// mistake means that "lsnode recover" was unnecessary, because the other hosts have had a primary the whole
-	// time.
-	mistake     bool
-	linked      bool // the recovered host and the old hosts can reach each other
-	archiveUp   bool
-	newest      *side // the cluster that wrote the archive's highest epoch, whose data a restore would use
+	// mistake is true if this simulation runs "lsnode recover" unnecessarily, while the original cluster still
+	// has a working primary.
+	mistake bool
+	// linked is true if the network connects the host that ran "lsnode recover" with the rest of the original
+	// cluster.
+	linked    bool
+	archiveUp bool
+	// newest is the cluster whose data a restore would use: of the two clusters, the one that has archived the
+	// higher epoch.
+	newest      *side
 	newestEpoch uint64
 
 	violation string
@@ -48,14 +52,14 @@ type side struct {
 	up      bool
 	primary bool
 	heard   time.Time // time of the last contact with this cluster's primary; zero after a restart
-	// missed is a run of "lsnode recover" on another host that this cluster has learned of by reading the
-	// archive.
+	// missed is set if this cluster has read in the archive that "lsnode recover" was run on another host. It
+	// identifies that recovery.
 	missed state.Recovery
 	// released means that this cluster runs an older release of lsnode. Before it elects a primary, that
 	// release does not check whether "lsnode recover" has run on another host.
 	released bool
-	// epochOnly makes this cluster claim the archive as older releases do. It can take the archive from a host
-	// on which "lsnode recover" ran, just by having a higher epoch than that host.
+	// epochOnly simulates how older releases decide which cluster may write to the archive: the higher epoch
+	// wins. This cluster can then displace a host that ran "lsnode recover".
 	epochOnly bool
 }
 
@@ -77,9 +81,9 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// The hosts that the recovery removed may run an older release of lsnode. Choose separately whether their
-	// elections and their archive writes use the old behavior. The hosts could be upgraded after an election
-	// but before the next archive write.
+	// Sometimes simulate an older lsnode release, which lacks the checks for "lsnode recover" in elections and
+	// archive writes. The check in archive writes is chosen separately, because the hosts might be upgraded
+	// between an election and the next write.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
@@ -138,10 +142,9 @@ func (s *split) heal() {
 	}
 }
 
-// elect tries to elect a primary in cluster x, as after a restart or failover. The cluster may consist of the
-// hosts that "lsnode recover" removed. If those hosts learn that the recovery has replaced their cluster, they
-// elect no primary. They join the recovered host or wait for it instead. This models joining.AwaitCurrent and a
-// candidate's requests to the voters.
+// elect tries to elect a primary in cluster x, as after a restart or failover. The hosts first check whether
+// "lsnode recover" on another host has replaced their cluster. If so, they join that host or wait for it, and
+// elect no primary.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -152,8 +155,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// The hosts that "lsnode recover" removed run an older release here, and fail to elect a primary. They
-		// stall until the recovered host tells them that they were removed.
+		// These hosts run an older release, which cannot handle the news that "lsnode recover" has removed
+		// them. Their election stalls until the recovered host contacts them and makes them rejoin.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
@@ -216,8 +219,8 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge makes the hosts of one cluster join the other. The remaining cluster first raises its epoch above
-// that of the joining hosts, if necessary.
+// merge moves the hosts of the first cluster into the second. If the first cluster has reached a higher epoch,
+// the second starts an even higher one beforehand.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -241,9 +244,9 @@ func (s *split) merge(from, to *side) {
 	}
 }
 
-// recoverAgain simulates a second "lsnode recover" after the host of the first recovery is permanently lost.
-// The command runs on one of the hosts that the first recovery removed. recoverAgain does nothing unless those
-// hosts have learned of the first recovery from the archive.
+// recoverAgain simulates running "lsnode recover" twice. The host that ran it first is now permanently lost, so
+// the operator runs it on another of the original hosts. The simulation does this only after those hosts have
+// learned of the first run from the archive.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -292,15 +295,16 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf describes the last "lsnode recover" in cluster x, if any, and adds callbacks that query the
-// cluster's history. The owner package uses the result to decide which cluster may write to the archive.
+// recoveryOf returns the facts about cluster x that decide whether it may write to the archive after "lsnode
+// recover". They include its own last recovery, whether it has run without interruption, and which hosts have
+// joined it.
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			// The owner package passes a zero time in one case: this cluster was denied the archive earlier.
-			// The denial ends once the named hosts, which were using the archive, have joined this cluster.
+			// A zero time means that this cluster is banned from the archive, because other hosts were still
+			// writing there. The ban ends once all those hosts have joined this cluster.
 			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
@@ -325,9 +329,8 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of cluster x. If x holds the hosts that "lsnode recover" removed, crash also clears the
-// flag that marks the recovery as unnecessary. After a crash, those hosts cannot prove that they always had a
-// primary.
+// crash stops all hosts of cluster x. If x is the original cluster, the simulation from then on treats "lsnode
+// recover" as justified. After a crash, that cluster can no longer prove that it was healthy all along.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

@@ -13,10 +13,12 @@ import (
 // The clone runs too, so two instances have the same node ID.
 type twins struct {
 	copy *node
-	home *node // the instance, original or clone, at the address that the other nodes know
-	// generation is how often the original node had started when it was cloned. checkCloneVote uses it to stop
-	// checking once the original restarts. The value 0 turns that check off from the start. It is used if the
-	// original was down, or if a partition may hide the original from the clone.
+	// home is the process that owns the cloned node's registered network address. It can be the original or the
+	// clone.
+	home *node
+	// generation is the original node's start count at the time it was cloned. The test expects the clone to be
+	// detected only while that count is unchanged, that is, until the original restarts. Zero means that
+	// detection is not expected at all.
 	generation int
 }
 
@@ -42,9 +44,9 @@ func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
-// instance returns the node with index i, as seen from n. If that node was cloned, it returns whichever of the
-// original and the clone n can reach. If n can reach both or neither, it returns the one at the address that
-// the cluster knows.
+// instance returns the process that n talks to when it contacts node i. If node i's disk was cloned, two
+// processes have that identity. instance then prefers one that n can reach, and breaks ties in favor of the
+// node's registered address.
 func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -58,8 +60,8 @@ func (n *node) instance(i int) *node {
 	return t.home
 }
 
-// seesDuplicate reports whether node n detects that the requester shares its node ID with another running
-// process. That is the case if n reaches a different process at the address that the cluster knows for that ID.
+// seesDuplicate reports whether n can tell that two running processes share the requester's node ID. n contacts
+// the address registered for that ID, and checks whether a process other than the requester responds.
 func (n *node) seesDuplicate(requester *node) bool {
 	t := n.w.twins
 	return t != nil && !n.w.rules.noDuplicateCheck && t.home.i == requester.i && t.home != requester && n.reaches(t.home)
@@ -120,9 +122,9 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote reports an invariant violation if n is a clone that should have been detected and stopped. It
-// is called when n votes or grants a lease. Detection is required only while some other node can reach both the
-// clone and the original. The check ends once the original restarts.
+// checkCloneVote is called whenever n votes or grants a lease. It reports a violation if n runs on a cloned
+// disk and the cluster should have noticed the duplicate. The cluster is expected to notice if a third node can
+// reach both the clone and the original, and the original has not restarted since the cloning.
 func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
@@ -155,9 +157,9 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	return w
 }
 
-// observedFaults injects faults while node 1 can always reach both the original node and its clone. Once
-// the clone exists, it cuts random links that do not involve node 1. It also crashes node 2 and forces
-// elections at random.
+// observedFaults repeatedly injects faults into a simulation in which node 0 gets cloned. The faults are broken
+// links, crashes of node 2 and forced elections. Node 1 keeps all its links, so it can detect that node 0 runs
+// twice.
 func (w *world) observedFaults() {
 	witness, other := w.nodes[1], w.nodes[2]
 	if w.twins != nil && w.cut == [len(ids)][len(ids)]bool{} {
@@ -194,8 +196,8 @@ func (w *world) split() {
 	w.after(w.between(1000*ms, 4000*ms), w.split)
 }
 
-// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. In these runs,
-// another node can always reach both the original and the clone. The check applies until the original restarts.
+// TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. A third node
+// can always reach both the original and the clone, so the duplicate is detectable.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {

@@ -61,11 +61,11 @@ type rules struct {
 	// leaseStart injects a bug: the primary ignores voter changes when it counts the quorum for its lease. It
 	// keeps using the voters from the start of its epoch.
 	leaseStart bool
-	// leaseLate injects a bug: during a voter change, the primary keeps counting the old voters for its lease
-	// until it stops waiting for the change. It should switch as soon as the change is in its Raft log.
+	// leaseLate injects a bug: after a change of voters, the primary keeps basing its lease on the old voters
+	// until the change commits or times out. It should switch as soon as the change is in its Raft log.
 	leaseLate bool
-	// anyVoter injects a bug: the primary adds and removes voters without checking which nodes have all
-	// acknowledged commits.
+	// anyVoter injects a bug: the primary adds and removes voters without checking that enough of them are up
+	// to date.
 	anyVoter bool
 	// unguarded injects a bug: Raft adds or removes a voter even if the voter set has changed since the primary
 	// made the request.
@@ -82,21 +82,21 @@ type rules struct {
 	participateEarly bool
 	// witnessCounts injects a bug: a witness counts toward a commit's quorum although it stores no data.
 	witnessCounts bool
-	// witnessAtOnce injects a bug: a witness gains its vote without a check that enough existing voters have
-	// all acknowledged commits.
+	// witnessAtOnce injects a bug: a witness becomes a voter without a check that enough of the existing voters
+	// are up to date.
 	witnessAtOnce bool
-	// archiveAtOnce injects a bug: the archive becomes the third voter before both hosts have all acknowledged
-	// commits.
+	// archiveAtOnce injects a bug: the archive becomes the third voter of a two-host cluster before both hosts
+	// are up to date.
 	archiveAtOnce bool
-	// recordFirst injects a bug: when the archive stops being the third voter, its copy of the log is erased
-	// while it still counts toward quorums.
+	// recordFirst injects a bug: the archive is removed as a voter in the wrong order. Its data is erased
+	// first, while Raft still counts it toward quorums.
 	recordFirst bool
 	// sameHost injects a bug: after an empty host replaces an old one, the primary assumes that the new host
 	// has the old host's commits.
 	sameHost bool
-	// fewCopies injects a bug in clusters with a witness: the primary can acknowledge a commit before a
-	// majority of the voters has it. It waits only until every possible quorum of the current voters includes a
-	// node with the commit.
+	// fewCopies injects a bug: in a cluster with a witness, the primary acknowledges a commit that is on too
+	// few replicas. With four voters, for example, it accepts two replicas instead of three. A later change of
+	// voters can then lose the commit.
 	fewCopies bool
 }
 
@@ -172,8 +172,8 @@ type world struct {
 	twins          *twins        // nil unless a node was cloned
 	// witnesses vote but store no databases.
 	witnesses set
-	// archiveNode holds the node that plays the archive as a third voter beside two hosts. It is empty if no
-	// node does.
+	// archiveNode marks the simulated node that stands in for the archive, the third voter of a two-host
+	// cluster. The set is empty if the simulation has no such voter.
 	archiveNode set
 	disturb     func() // injects a fault and schedules the next; defaults to injectFault
 
@@ -182,9 +182,9 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized means that a primary has recreated the database from scratch since the latest election
-	// began. The candidate in that election may have collected log positions of the discarded database. The
-	// replicated state may then reject the candidate's promotion, and that is not an invariant violation.
+	// reinitialized is set if a primary has recreated the database from scratch during the current election.
+	// The candidate may have chosen a position in the old database, which no longer exists. A rejected
+	// promotion is then expected, and is not reported as a violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool

@@ -18,8 +18,8 @@ type SetArchiveVote struct {
 	Wanted bool `json:"wanted"`
 }
 
-// MakeVoter is the command that records the ID and encryption key with which the archive acts as a Raft voter.
-// An empty ID removes that voter from the state.
+// MakeVoter is the command that prepares the archive to be the third voter of a two-host cluster. It records
+// the voter's Raft server ID, and the key that encrypts its data in the archive. An empty ID deletes both.
 type MakeVoter struct {
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`

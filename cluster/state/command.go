@@ -28,8 +28,9 @@ const (
 	MaxStarts  = 20_000
 )
 
-// Errors for rejected commands, which leave the state unchanged. After ErrVersion the local state may
-// differ from that of other nodes, so the caller must stop using it.
+// These errors report a rejected command, which leaves this node's state unchanged. ErrVersion is special:
+// nodes with a newer binary may have applied the command. This node's state is then out of date, and the caller
+// must stop using it.
 var (
 	ErrVersion      = errors.New("written by a newer version of lsnode")
 	ErrInvalid      = errors.New("invalid")
@@ -84,17 +85,16 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase is the command that registers a database.
-//
-// If Epoch is set, it must be the current primary's epoch. The command then also records that the database
-// starts empty in that epoch, unless a start position is already recorded there.
-//
-// If Epoch is zero and File is set, the command only records the file name and registers nothing.
+// AddDatabase is the command that registers a database. Its effect depends on which optional fields are set:
+//   - With neither Epoch nor File, it only registers the database.
+//   - With Epoch, which must be the current primary's, it also records that the database starts out empty in
+//     that epoch. An existing start position for the epoch is kept.
+//   - With File but no Epoch, it records the file name without registering the database.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is the database's file name on every node. Older binaries ignore this field, so they register the
-	// database even if the command is meant only to record the file name.
+	// File is the database's file name on every node. Older binaries ignore this field. They treat an
+	// [AddDatabase] that should only set the file name as a normal registration.
 	File string `json:"file,omitempty"`
 }
 
@@ -110,18 +110,19 @@ type Candidacy struct {
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// Promote is the command that makes the newest candidate the primary. Start holds the position from which the
-// new primary continues each database.
+// Promote is the command that turns the current candidate into the primary. Start holds each database's
+// position at the time the new primary takes over. Earlier primaries' commits beyond that position are
+// discarded.
 //
-// A zero position in Start is ignored if the database already has a history. Otherwise, promoting a node with
-// an empty replica would make the data on all other nodes count as diverged.
+// A zero position is ignored if the database already has a history. This keeps a node with an empty replica
+// from discarding everyone else's data.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
 	Start map[string]Position `json:"start,omitempty"`
 	At    time.Time           `json:"at"`
-	// Record describes the failover. Fields that the state can derive, such as the epoch and node names, may be
-	// omitted.
+	// Record describes the failover. The epoch and the node names may be omitted, because they are filled in
+	// when the command is applied.
 	Record *Failover `json:"record,omitempty"`
 }
 
@@ -224,8 +225,8 @@ func (s *State) apply(c Command) error {
 	case c.Promote != nil:
 		return s.promote(*c.Promote)
 	case c.RaiseEpoch != nil:
-		// If this raises the epoch, a pending candidate can no longer be promoted, because a promotion must
-		// name the state's current epoch.
+		// Raising the epoch also cancels any election in progress, because a candidate can be promoted only in
+		// the current epoch.
 		s.Epoch = max(s.Epoch, c.RaiseEpoch.Floor)
 		return nil
 	case c.Archive != nil:
@@ -336,11 +337,12 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// startDatabase records that the current primary starts a database empty, unless that primary already has a
-// start position for it. It returns ErrStaleEpoch if epoch is not the current primary's epoch.
+// startDatabase records that a database starts out empty under the current primary, which discards any earlier
+// commits to it. It does nothing if this primary already has a start position for the database. It returns
+// ErrStaleEpoch if the given epoch is not the current primary's.
 //
-// Earlier commits to the database then count as diverged, although a newer candidate may already plan to
-// continue from them. That is safe, because the promotion validates the candidate's positions again.
+// An election may be in progress, and its candidate may be relying on the discarded commits. That is safe,
+// because the promotion checks the candidate's positions again.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -393,9 +395,9 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// The new primary has no data for a database that existed under an earlier primary. Recording the
-			// zero position would mark all existing commits as diverged. Record nothing, so that they stay
-			// valid if a node that has them returns.
+			// The database has earlier commits, but the new primary has none of them. A start position of zero
+			// would discard those commits permanently. Leave the database out of the new term, so that a node
+			// that still has them can bring them back.
 		default:
 			start[db] = p
 		}
@@ -411,8 +413,8 @@ func (s *State) promote(c Promote) error {
 // trimHistory drops the oldest terms so that the history stays within the size limits MaxHistory and MaxStarts.
 // It always keeps the most recent term that mentions each database, even if that exceeds the limits.
 func trimHistory(history []Term) []Term {
-	// Count how many of the newest terms fit within the history's size limits. The starts variable sums their
-	// per-database start positions.
+	// Count how many of the newest terms fit in the history. There is one limit on the number of terms, and
+	// another on the total number of entries in their Start maps.
 	keep, starts := 0, 0
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
@@ -425,15 +427,16 @@ func trimHistory(history []Term) []Term {
 	if excess == 0 {
 		return history
 	}
-	// Collect the databases that the retained terms mention. Older terms are not needed for those databases.
+	// Each database needs at least one term in the history. Note which databases are already covered by the
+	// terms that fit.
 	newest := map[string]bool{}
 	for _, r := range history[excess:] {
 		for db := range r.Start {
 			newest[db] = true
 		}
 	}
-	// Keep an old term despite the size limits if no newer term mentions one of its databases. These terms are
-	// collected newest first.
+	// Go through the remaining terms from newest to oldest. Keep a term, despite the size limits, if it is the
+	// latest one to mention some database.
 	var kept []Term
 	for i := excess - 1; i >= 0; i-- {
 		needed := false

@@ -3,19 +3,19 @@ package state
 import "time"
 
 const (
-	// maxInterruption is the longest time without a primary that still counts as continuous operation. After a
-	// longer outage, an operator may reasonably have considered the cluster lost.
+	// maxInterruption is the longest outage after which a cluster still counts as having been alive. If it had
+	// no primary for longer, an operator was justified in replacing it with "lsnode recover".
 	maxInterruption = time.Minute
 	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster has had a primary from the given time until lastContact. Gaps during
-// failovers are tolerated up to maxInterruption each. lastContact is this node's last contact with the current
-// primary, or zero if there was none since this node started.
+// LivedThrough reports whether the cluster is known to have had a primary continuously between two times.
+// Failovers of up to maxInterruption each do not count as gaps. The end time is this node's last contact with
+// the current primary, or zero if it has had none since starting.
 //
-// To allow for clock skew, the period starts [ClocksDiffer] after the given time. The result is false if
-// lastContact is no later than that, or if the retained failover records do not cover the period.
+// The start time may come from another host's clock, so it is moved forward by [ClocksDiffer]. The result is
+// false if that leaves an empty period, or if the failover records do not go back far enough.
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false
@@ -40,12 +40,12 @@ func (s *State) LivedThrough(at, lastContact time.Time) bool {
 			return false
 		}
 		if !end.After(at) {
-			// The time in question falls within this failover, which was short enough to count as continuous
-			// operation.
+			// The period being checked starts during this failover, which was short enough not to count as a
+			// gap.
 			return true
 		}
 		if i == 0 {
-			// No older failover record exists, so it is unknown since when the previous primary was running.
+			// The failover records end here, so there is no proof that the cluster had a primary any earlier.
 			return false
 		}
 		began, until = s.Failovers[i-1].Promoted, end

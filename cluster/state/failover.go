@@ -81,14 +81,16 @@ type Candidate struct {
 // Quarantined describes commits that a failover discarded, and that one node has saved in its quarantine
 // directory.
 type Quarantined struct {
-	ID       string    `json:"id"`   // ID of the entry in the node's quarantine directory
-	Node     string    `json:"node"` // ID of the node that holds the commits
-	Name     string    `json:"name"`
-	Database string    `json:"database"`
-	Epoch    uint64    `json:"epoch"` // epoch of the commits
-	Commits  uint64    `json:"commits"`
-	Exact    bool      `json:"exact"` // if false, Commits is a lower bound
-	Found    time.Time `json:"found"`
+	ID string `json:"id"` // ID of the entry in the node's quarantine directory
+	// Node is the ID of the node whose quarantine directory holds this entry.
+	Node     string `json:"node"`
+	Name     string `json:"name"`
+	Database string `json:"database"`
+	// Epoch is the epoch in which the quarantined commits were written.
+	Epoch   uint64    `json:"epoch"`
+	Commits uint64    `json:"commits"`
+	Exact   bool      `json:"exact"` // if false, Commits is a lower bound
+	Found   time.Time `json:"found"`
 }
 
 // Opened is the command that adds two times to a failover record: when the new primary became writable, and
@@ -100,9 +102,9 @@ type Opened struct {
 	OutageMS float64   `json:"outageMS,omitempty"`
 }
 
-// NewCandidate builds the record of one voter's database positions for a [Failover]. It keeps at most
-// maxPositions databases. The differs argument marks the databases on which the voters disagreed, and those are
-// kept first.
+// NewCandidate summarizes the database positions that one voter reported in an election, for inclusion in a
+// [Failover] report. The summary is limited to maxPositions databases. It gives priority to the databases on
+// which the voters disagreed, which the caller marks in the last argument.
 func NewCandidate(node, name string, positions map[string]Position, differs map[string]bool) Candidate {
 	c := Candidate{Node: node, Name: name, Positions: map[string]Position{}}
 	names := slices.SortedFunc(maps.Keys(positions), func(a, b string) int {
@@ -138,8 +140,8 @@ func (s *State) recordFailover(c Promote, was Primary) {
 	s.Failovers = all[max(0, len(all)-MaxFailovers):]
 }
 
-// recordOpened adds to a failover's record when the new primary became writable or first committed. It does
-// nothing if the state has no record for that epoch.
+// recordOpened adds timestamps to the record of a failover: the time the new primary became writable, and the
+// time of its first commit. It does nothing if that failover has no record.
 func (s *State) recordOpened(c Opened) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch == c.Epoch })
 	if i < 0 {
@@ -157,9 +159,9 @@ func (s *State) recordOpened(c Opened) error {
 	return nil
 }
 
-// recordQuarantined attaches a report of lost commits to the first recorded failover after the epoch of those
-// commits. It ignores the report if there is no such failover, the report is a duplicate, or the failover
-// already has maxQuarantined reports.
+// recordQuarantined adds a node's report of quarantined commits to the record of the failover that discarded
+// them. It uses the earliest recorded failover with a higher epoch than the commits. The report is dropped if
+// there is no such failover, if it is a duplicate, or if the failover already has maxQuarantined reports.
 func (s *State) recordQuarantined(q Quarantined) error {
 	i := slices.IndexFunc(s.Failovers, func(f Failover) bool { return f.Epoch > q.Epoch })
 	if i < 0 {

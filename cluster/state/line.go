@@ -7,15 +7,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Term is the tenure of one primary, from the commit of its promotion to that of the next. It is unrelated
-// to Raft's terms.
+// Term is the period during which one node is primary. It starts with that node's promotion and ends with the
+// next promotion. It is unrelated to Raft's terms.
 type Term struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"` // ID of the primary
-	// Start maps each database to the position from which this term's primary continues it. That is the last
-	// position before the primary's first log record, so it belongs to an earlier epoch. The zero position
-	// means that the database starts empty in this term. If a database has no entry, this term does not affect
-	// which of its earlier commits are valid.
+	// Start holds each database's position at the time this term's primary took over, so each position belongs
+	// to an earlier epoch. Older commits beyond that position are discarded. The zero position means that the
+	// database starts out empty. If a database has no entry, this term discards none of its commits.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
@@ -28,8 +27,8 @@ type Line struct {
 // Segment is the part of a database's timeline that lies within one epoch.
 type Segment struct {
 	Epoch walstream.Epoch
-	// From is the position from which the epoch continued the database. It is zero if the database started
-	// empty, or if the history has no start position for this epoch.
+	// From is the database's position just before this epoch's first commit. It is zero if the database started
+	// out empty, or if the position is unknown.
 	From Position
 	To   walstream.TXID // the epoch's last TXID on the timeline; math.MaxUint64 in the newest segment
 	// End is the full position, including the checksum, at which a later primary took over from this epoch. It
@@ -37,7 +36,7 @@ type Segment struct {
 	End Position
 }
 
-// Newest returns the epoch of the newest term, zero if there was none.
+// Newest returns the epoch of the most recent primary, or zero if there has been none.
 func (l Line) Newest() uint64 {
 	if len(l.Terms) == 0 {
 		return 0
@@ -57,8 +56,9 @@ func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	return Position{}, false
 }
 
-// BranchPoint returns the position in the given epoch from which a later primary continued the database. It
-// returns false if no later primary has continued from that epoch, or if a failover discarded the whole epoch.
+// BranchPoint returns the database's last surviving position in the given epoch, which is where a later primary
+// took over. It returns false if no later primary has taken over from that epoch, or if a failover discarded
+// the whole epoch.
 func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	for _, s := range l.Segments(db) {
 		if s.Epoch == epoch && s.To != math.MaxUint64 {
@@ -68,13 +68,14 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 	return Position{}, false
 }
 
-// Segments returns the surviving history of one database as one range of transactions per epoch, newest first.
-// It omits an epoch whose commits were all discarded because a later primary continued from an earlier epoch.
-// The result is empty if no term has a start position for the database. No position then counts as diverged.
+// Segments returns the commits of a database that have survived all failovers, as one range of transactions per
+// epoch, newest first. Epochs that were discarded entirely are omitted. An empty result means that nothing is
+// recorded about the database, and callers then accept any position as valid.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
-	// Walk the terms from newest to oldest. Each term's start position marks where the preceding epoch's
-	// commits end, and the end variable carries it to the next iteration. The newest epoch has no end.
+	// Trace the database back through its primaries, newest first. Each primary started where its predecessor's
+	// surviving commits end, so each start position becomes the end of the next older segment. The newest
+	// segment is open-ended.
 	end := Segment{To: math.MaxUint64}
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		r := l.Terms[i]
@@ -84,8 +85,8 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			// The epoch from which the newer primary continued has no start position in the history, for
-			// example because its term was trimmed. The database cannot be traced back further.
+			// The next older segment belongs to an epoch that has no entry for this database, perhaps because
+			// old history was trimmed. The database cannot be traced back further.
 			break
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
@@ -100,8 +101,8 @@ func (l Line) Segments(db string) []Segment {
 	return out
 }
 
-// contains reports whether p lies within this segment's epoch and TXID range. If p is at a boundary of the
-// range whose checksum is known, p must also have that checksum.
+// contains reports whether p lies within this segment's epoch and TXID range. At either end of the range, p
+// must also match the segment's checksum for that end, if one is known.
 func (s Segment) contains(p Position) bool {
 	switch {
 	case p.Epoch != s.Epoch || p.TXID > s.To || p.TXID < s.From.TXID:
@@ -114,13 +115,12 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments is like [Line.Segments], but also accepts the newest primary's commits before its start
-// position for the database is known here. In that case it adds an open-ended segment for the newest epoch,
-// unless the database has no segments at all.
+// effectiveSegments returns the ranges of a database's commits that count as valid. It extends a non-empty
+// result of [Line.Segments] to cover all commits of the newest primary.
 //
-// A primary can create a database after its promotion. Its commits can then reach another node before the
-// updated timeline does. Those commits are valid: the primary writes them only after Raft has committed the
-// start position, and Raft accepts that position only from the newest primary.
+// That matters when a primary creates a database after its promotion. The primary records the database through
+// Raft and then starts writing. Its commits can reach this node before the Raft entry does. They are still
+// valid, because Raft accepts such an entry only from the newest primary.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -149,9 +149,9 @@ func (l Line) OnLine(db string, p Position) bool {
 // epoch first. It returns false if there is none.
 type Lookup func(epoch walstream.Epoch, txid walstream.TXID) (Position, bool)
 
-// Cut returns the position to which a database's log must be truncated to remove the commits that failovers
-// have discarded. The last argument is the log's final position, and the Lookup function finds earlier ones.
-// The result is that final position if nothing has diverged, and zero if nothing can be retained.
+// Cut returns the position to which a node must truncate a database's log, in order to remove the commits that
+// failovers have discarded. The caller passes the log's end position, and a function that looks up earlier
+// positions. Cut returns the end position if the whole log is valid, and zero if none of it can be kept.
 func (l Line) Cut(db string, last Position, at Lookup) Position {
 	segments := l.effectiveSegments(db)
 	if len(segments) == 0 {
@@ -159,10 +159,10 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// Search backward through the log for a position within s, the surviving transactions of one epoch. If
-		// p is after the end of s, move p back to that end. A different checksum there means that the
-		// transaction diverged, so move to the position before it. If p is still outside s, continue with the
-		// previous epoch.
+		// Each segment holds the surviving commits of one epoch. Look for the log's newest position within this
+		// segment. If the log extends beyond the segment, step back to the segment's end. If the checksum
+		// differs there, step back one more transaction. If that still gives no match, try the next older
+		// segment.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

@@ -6,8 +6,10 @@ import "time"
 // be promoted, unless the last primary is no longer a member. States written by older binaries have no pause.
 type Pause struct {
 	Since time.Time `json:"since"`
-	By    string    `json:"by,omitempty"`   // name of the node on which the pause was requested
-	Heir  string    `json:"heir,omitempty"` // ID of the switchover target, until the next promotion
+	By    string    `json:"by,omitempty"` // name of the node on which the pause was requested
+	// Heir is the ID of a switchover's target, which may become primary despite the pause. The next promotion
+	// clears it.
+	Heir string `json:"heir,omitempty"`
 }
 
 // SetPause pauses or resumes automatic failover. Older binaries do not accept this command, so upgrade all
@@ -23,7 +25,8 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	// Any node may be promoted if there was no primary, or the last primary has been removed.
+	// While failover is paused, the role is normally reserved for the last primary. If there was none, or that
+	// node has left the cluster, any node may take the role.
 	_, isMember := s.Nodes[s.Primary.Node]
 	return !isMember
 }

@@ -61,8 +61,8 @@ func (s *State) Recover(self string, floor uint64) (*State, error) {
 	next.recoverRotation()
 	// Resume automatic failover, because pausing it could prevent this node's promotion.
 	next.Paused = nil
-	// If the archive acts as a third voter, forget its voter ID and key. The members that this recovery removes
-	// may still be using them.
+	// If the archive is a third voter, forget its ID and key. The removed members may still be running and
+	// using that voter, and two clusters must not share one vote.
 	if vote := s.ArchiveVoter(); vote.ID != "" {
 		next.ArchiveVote = &ArchiveVote{Wanted: vote.Wanted}
 	}

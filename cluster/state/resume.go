@@ -5,28 +5,28 @@ import (
 	"maps"
 )
 
-// ResumeDatabase is the command that records the position from which the current primary continues an existing
-// database. It is needed if the promotion recorded no such position, for example because the database was
-// unregistered at that time.
+// ResumeDatabase is the command that records a database's position at the time the current primary took it
+// over. That position links the primary's commits to those of earlier primaries. A promotion normally records
+// it, but may not, for example if the database was unregistered at the time.
 //
-// Without this command, the database's history could not be traced back past this primary, and all commits of
-// earlier epochs would later count as diverged. Older versions exit on reading this command.
+// Without the link, all earlier commits would later be treated as discarded. Older versions exit on reading
+// this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
 	From  Position `json:"from"` // where the database's log ended before this primary wrote to it
 }
 
-// Resumable reports whether the primary of the given epoch can record that it continues a database from the
-// given position. That primary must not have a start position for the database yet. The position must be
-// nonzero, belong to an earlier epoch, and be on the database's existing timeline.
+// Resumable reports whether the primary of the given epoch may take over an existing database at the given
+// position. The position must be a commit from an earlier epoch that has survived all failovers. The primary
+// must not have a start position for the database yet.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)
 }
 
-// resumeDatabase records the position from which the current primary continues a database, unless one is
-// already recorded.
+// resumeDatabase records how far a database had advanced when the current primary took it over. It does nothing
+// if that position is already recorded.
 func (s *State) resumeDatabase(c ResumeDatabase) error {
 	line, last := s.Line(), len(s.History)-1
 	if last < 0 || line.Newest() != c.Epoch {

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// held converts a transaction log to the form in which the simulated object store holds it. The result contains
-// only the log's end position. The transactions themselves are saved in w.contents.
+// held prepares a transaction log for storage in the simulated object store. To keep the model small, the
+// result is only a reference: the log's end position. The transactions are kept in w.contents, where readers
+// look them up.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -24,9 +25,9 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive sends the next request to the archive voter (the object store that casts the third vote). During
-// an election, it requests a vote. As a candidate for primary, it requests the voter's log position. Otherwise
-// it replicates the Raft leader's log to the voter.
+// askArchive sends this host's next request to the archive, which is the third voter. Becoming primary takes
+// two steps: winning the Raft election, and then collecting the voters' log positions. askArchive sends the
+// request for the current step. Outside those steps, it replicates the leader's Raft log.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -73,8 +74,9 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// This request can cancel a lease that the archive granted to this host in an earlier epoch. The host's
-		// databases must therefore be read-only first.
+		// Asking the archive for its log position also cancels any lease that this host holds there from an
+		// earlier epoch. Wait until this host's databases are read-only, so that it cannot write without a
+		// lease.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -106,9 +108,9 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write replicates the leader's Raft log to the archive voter (the object store that casts the third vote).
-// Once the host has proposed itself as primary, the same request also renews its lease. Once the host is
-// primary, the request also carries the host's durable transactions.
+// write replicates the leader's Raft log to the archive, which is the third voter. During promotion, the same
+// request also acquires the lease, which the host needs before it can become primary. On a primary, the request
+// renews the lease and stores the host's durable transactions.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -173,9 +175,9 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 	})
 }
 
-// lift fetches missing Raft entries from the archive voter (the object store that casts the third vote). In
-// Raft only a leader sends entries, so the host first elects the archive voter as leader. The host then copies
-// that voter's log and campaigns again.
+// lift copies missing Raft entries from the archive, which is the third voter. In Raft, only a leader may send
+// entries, but an object store cannot campaign. The host therefore acts on the archive's behalf: it records the
+// archive as leader of a new term, copies its log, and then campaigns again.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -188,8 +190,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// This host's term and log may have changed during the request. Check them again before accepting
-			// the archive as Raft leader and copying its log.
+			// The host is about to replace its Raft log with the archive's copy. Its own term and log may have
+			// advanced during the request, so check again that the copy is newer.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}

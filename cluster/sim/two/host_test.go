@@ -9,7 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// Kinds of Raft entries. An entry's data is the kind, the host and the epoch.
+// These are the kinds of Raft entries in this model. A candidacy announces that a host wants to become primary,
+// and a promotion makes it primary.
 const (
 	candidacy = 1
 	promotion = 2
@@ -28,13 +29,15 @@ type txn struct{ epoch, id uint64 }
 type phase int
 
 const (
-	follower   phase = iota
-	preVoting        // asking the other voters whether this host could win a Raft election
-	voting           // requesting votes in a Raft election
-	proposing        // Raft leader, waiting for its candidacy for primary to be committed
-	collecting       // candidate for primary, waiting for the voters' log positions
-	promoting        // waiting for the promotion to commit and the lease to be granted
-	leading          // acting as primary
+	follower  phase = iota
+	preVoting       // asking the other voters whether this host could win a Raft election
+	voting          // requesting votes in a Raft election
+	// proposing means that this host is Raft leader and has appended an entry that makes it a candidate for
+	// primary. It is waiting for that entry to commit.
+	proposing
+	collecting // candidate for primary, waiting for the voters' log positions
+	promoting  // waiting for the promotion to commit and the lease to be granted
+	leading    // acting as primary
 )
 
 const voterID = "voter-v"
@@ -59,8 +62,8 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// State of the guard, a watchdog process that makes the databases read-only if lsnode crashes or hangs.
-	// This state survives a crash of lsnode.
+	// open is true if the databases have been made writable. It survives a crash of lsnode, because
+	// applications can keep writing until the lease expires.
 	open bool
 	// deadline is the time at which the databases become read-only unless the lease is renewed.
 	deadline time.Duration
@@ -92,14 +95,17 @@ type host struct {
 	// mayHoldClaim is true if the object store may still list this host as the holder of the lease.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
-	archiveSent    time.Duration
-	archiveNext    time.Duration // earliest time for the next request to the archive
-	peerDurable    int           // number of transactions durable on the other host in this epoch
+	archiveSent time.Duration
+	// archiveNext is the earliest time at which this host may contact the object store again after a failed or
+	// rejected request.
+	archiveNext    time.Duration
+	peerDurable    int // number of transactions durable on the other host in this epoch
 	archiveDurable int
 	ackedTo        int
 	viaArchive     bool
 
-	// State with which this host runs the archive voter (the object store that casts the third vote).
+	// busy is true while this host is updating the voting state in the object store. known is true if reg, the
+	// host's cached copy of that state, can be used without rereading it.
 	busy, known bool
 	reg         register
 	claimed     time.Duration
@@ -113,8 +119,9 @@ func (h *host) wall() time.Duration  { return h.w.now + h.skew }
 func (h *host) other() *host         { return h.w.hosts[1-h.id] }
 func (h *host) writable() bool       { return h.open && h.clock() < h.deadline }
 
-// run calls the do function unless the simulated process has crashed since h.generation had the value life. If
-// the process is frozen, the call is postponed until the process resumes.
+// run calls a callback that this host scheduled earlier. The integer identifies the run of the simulated
+// process that scheduled it. The callback is dropped if the process has crashed since then, and postponed if
+// the process is frozen.
 func (h *host) run(life int, do func()) {
 	switch {
 	case h.generation != life || !h.up:

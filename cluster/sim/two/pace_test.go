@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// longestOutage partitions the hosts just as their primary resigns, and returns the longest time without an
-// acknowledged commit. Both hosts can reach a fast object store. The closing argument is how long a candidate
-// for primary needs to make its databases read-only.
+// longestOutage cuts the link between the two hosts just as the primary resigns, and returns the longest time
+// without an acknowledged commit. Both hosts can still reach a fast object store. The duration argument slows
+// down each attempt to become primary, by simulating databases that take that long to make read-only.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
@@ -34,8 +34,9 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 	return max(longest, end-w.lastAck)
 }
 
-// Two partitioned hosts elect a primary promptly, even if each election is slow. Each host sees the other's
-// election in the shared object store, and backs off instead of disrupting it.
+// Two partitioned hosts elect a primary promptly, even if each election is slow. Both request votes from a
+// shared object store, which records its latest vote. A host that finds a vote for the other host backs off
+// instead of disrupting that election.
 func TestElectionsAreLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs long schedules")

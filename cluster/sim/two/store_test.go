@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// register is the only object in the simulated object store. It holds the state of the archive as a voter, a
-// version for conditional writes, and the last write's time on the writer's wall clock.
+// register is the only object in the simulated object store. It holds the archive's voting state. Its version
+// number supports conditional writes, and its timestamp comes from the last writer's wall clock.
 type register struct {
 	version int
 	record  archivevoter.Record
@@ -85,11 +85,11 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord models how package archivevoter updates the voting state in the object store. It reads the
-// stored record unless it is cached, and passes it to the decide callback. If decide asks for a write,
-// updateRecord writes conditionally, and rereads the record if the write is not confirmed. The final callback
-// receives the previous record and the time at which the write was sent.
+// updateRecord does a read-modify-write of the archive's voting state in the simulated object store. The first
+// callback inspects the current state and may return a new one. The write is a compare-and-swap. After a
+// conflict or timeout, updateRecord rereads the state and retries if necessary.
 //
+// The second callback receives the outcome, the previous state and the time at which the write was sent.
 // updateRecord does nothing while another update is running.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {

@@ -135,8 +135,9 @@ func (h *host) becomePrimary() {
 	h.data = append(slices.Clip(h.data), txn{h.epoch, always - h.epoch})
 }
 
-// askPeer sends this host's next requests to the other host. During an election, it requests a vote. As Raft
-// leader, it sends a heartbeat. As a candidate for primary, it also requests the other host's log position.
+// askPeer sends this host's next requests to the other host. Becoming primary takes two steps: winning the Raft
+// election, and then collecting the voters' log positions. askPeer sends the request for the current step. A
+// Raft leader also sends a heartbeat.
 func (h *host) askPeer() {
 	term, attempt, epoch, sent, log := h.term, h.attempt, h.epoch, h.clock(), h.log
 	answer := func(p *host, do func()) {
@@ -187,8 +188,8 @@ func (h *host) askPeer() {
 	}
 }
 
-// beat sends a heartbeat with the leader's Raft log to the other host. Once this host has proposed itself as
-// primary, the heartbeat also renews its lease. Once this host is primary, the heartbeat also carries its
+// beat sends a heartbeat with the leader's Raft log to the other host. During promotion, the heartbeat also
+// requests the lease that this host needs to become primary. On a primary, it renews that lease and carries the
 // transactions.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
@@ -292,8 +293,9 @@ func (w *world) checkNewPrimary(h *host) {
 	}
 }
 
-// ack acknowledges the first transactions of h's log, up to the given count. It reports a violation if one of
-// them conflicts with an earlier acknowledgement, or if a newer primary has started without it.
+// ack acknowledges the given number of transactions, counted from the start of host h's log. It reports a
+// violation if a different transaction was already acknowledged at the same position. It also reports one if a
+// newer primary is missing a newly acknowledged transaction.
 func (w *world) ack(h *host, to int) {
 	w.lastAck = w.now
 	w.counts.acked++

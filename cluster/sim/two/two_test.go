@@ -73,10 +73,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Disabling any one of the three safety rules below causes no violation, because each is only a second line of
-// defense. For example, a lease needs two of the three votes, and a host's vote expires much sooner than the
-// archive's. A primary that steps down therefore soon becomes read-only, even if it gave up the archive's vote
-// too early.
+// TestSecondLine checks that three of the safety rules are only a second line of defense. Disabling any one of
+// them alone must not cause a violation.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

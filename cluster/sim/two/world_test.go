@@ -36,14 +36,14 @@ type rules struct {
 	// replyTime injects a bug: a lease renewal counts from when the object store responded, instead of from
 	// when the request was sent.
 	replyTime bool
-	// countFreed injects a bug: a primary gives up the archive's vote, but still counts that vote toward its
-	// lease.
+	// countFreed injects a bug. The archive is a third voter, and a primary can release it to vote for the
+	// other host. With the bug, the primary still counts the archive toward its own lease afterwards.
 	countFreed bool
-	// openFreed injects a bug: a primary that steps down frees the archive to vote for the other host before
-	// its own databases are read-only.
+	// openFreed injects a bug: a primary that steps down deletes its lease from the object store before its
+	// databases are read-only. The store is the third voter, and can then help elect the other host too early.
 	openFreed bool
-	// askEarly injects a bug: a former primary that campaigns again cancels its old lease in the object store
-	// before its databases are read-only.
+	// askEarly injects a bug: a former primary starts a new candidacy while its databases are still writable.
+	// The candidacy cancels the lease that it obtained earlier from the third voter, the object store.
 	askEarly bool
 	// shortWait injects a bug: a former primary that failed to make its databases read-only supports a new
 	// candidate without waiting for its own lease to expire.
@@ -54,12 +54,13 @@ type rules struct {
 	// forgetData injects a bug: a new primary continues from its own log position even if a voter is further
 	// ahead.
 	forgetData bool
-	// dropEarly injects a bug: a host that gives up the archive's vote also deletes the commits that it saved
-	// in the object store.
+	// dropEarly injects a bug. While the follower is down, a primary stores its lease and its commits in the
+	// object store. With the bug, removing the lease from the store also deletes those commits.
 	dropEarly bool
 	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
 	anyOne bool
-	// noBackoff injects a bug: a host does not back off during the other host's election.
+	// noBackoff injects a bug: a host keeps starting elections even when it sees that the other host has just
+	// won one. The two can then disrupt each other indefinitely.
 	noBackoff bool
 	// wildClocks makes the hosts' clock rates differ by more than the lease's safety margin allows.
 	wildClocks bool
@@ -158,8 +159,8 @@ func (w *world) tracef(format string, args ...any) {
 	}
 }
 
-// ending selects which hosts and links work during the last part of a simulation run, when no new faults
-// occur. In each ending, at least two of the three voters can communicate.
+// An ending is the fixed set of failures that remains in place during the last part of a simulation run. It
+// always leaves at least two of the three voters able to communicate.
 type ending int
 
 const (
@@ -168,7 +169,8 @@ const (
 	onlyFirst          // the second host is permanently down
 	onlySecond         // the first host is permanently down
 	partitioned        // the hosts are partitioned, and both reach the store
-	oneLink            // the hosts are partitioned, and only the first reaches the store
+	// oneLink means that the hosts cannot reach each other, and only host 0 can reach the object store.
+	oneLink
 	endings
 )
 
