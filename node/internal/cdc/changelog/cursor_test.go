@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// kept returns a position that belongs to the history of the test's change log.
+// kept returns the position of a test commit that was not lost in a failover.
 func kept(epoch walstream.Epoch, txid walstream.TXID) walstream.Position {
 	return walstream.Position{Epoch: epoch, TXID: txid, Checksum: walstream.ChecksumFlag | walstream.Checksum(txid)}
 }
@@ -92,7 +92,9 @@ func TestResumeNeedsProof(t *testing.T) {
 
 	ahead := make(chan bool, 1)
 	go func() { ahead <- resets(id{at: kept(4, 24)}) }()
-	time.Sleep(dbtest.Briefly) // Give the reader time to fail, in case it wrongly does not wait for the commit below.
+	// The goroutine must block until the commit below. Give it time to return early, so that the test would
+	// catch that bug.
+	time.Sleep(dbtest.Briefly)
 	commit(head{Pre: kept(4, 23), Post: kept(4, 24)})
 	if <-ahead {
 		t.Error("a reader ahead of a lagging change log was reset")

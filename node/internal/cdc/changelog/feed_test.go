@@ -154,9 +154,10 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 	return c.Log.Since(db, after)
 }
 
-// TestLogTooShort checks that the change log records transactions that are missing from the transaction log as
-// one merged transaction. A reader that stopped before those transactions continues normally. A reader that got
-// only some of them, from another node, must start over and receive all rows.
+// TestLogTooShort checks that change data capture bridges a gap in the transaction log. The node records the
+// net effect of the missing transactions as one transaction. A client that stopped before the gap continues
+// normally. A client that stopped inside the gap, while it was following another node, must start over with all
+// rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -173,8 +174,9 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	// This consumer follows the second node through only the first 30 of 60 commits. The first node later
-	// records all 60 as one transaction, so the consumer cannot resume there.
+	// One consumer reads the first 30 of 60 commits from the second node. The first node is stopped and misses
+	// all 60, so it later records them as one transaction. The consumer cannot resume in the middle of that
+	// transaction.
 	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
@@ -208,9 +210,10 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.fixture.Snapshot(ctx)
 }
 
-// TestBeginsOnce checks that a transaction too large for the change log makes readers start over exactly once.
-// The change log restarts from a snapshot of the database, and here the first two snapshots predate that
-// transaction. Restarting from one of them would fail on the same transaction again.
+// TestBeginsOnce checks that a transaction too large for the change log makes clients start over exactly once.
+// The change log must skip that transaction by restarting from a later snapshot of the database. The test
+// simulates a lagging follower, whose first two snapshots are too old. The change log must reject those, or it
+// would meet the same transaction and restart again.
 func TestBeginsOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

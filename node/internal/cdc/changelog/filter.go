@@ -45,8 +45,8 @@ func (r *reader) warnUnknown() error {
 	return nil
 }
 
-// unknownTables returns the names that match no table covered by the change log. ok is false if the schema
-// cannot be read because the feed's private copy of the database is unavailable.
+// unknownTables returns those names for which the database has no ordinary table. ok is false if the schema
+// cannot be read at the moment.
 func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,8 +59,9 @@ func (f *Feed) unknownTables(names []string) (unknown []string, ok bool) {
 	}), true
 }
 
-// HasTable reports whether the change log covers a table with the given name, as of its last entry. It
-// returns [ErrNoLog] while the feed's private copy of the database is unavailable.
+// HasTable reports whether the database has an ordinary table with the given name. It uses the last schema that
+// the change log has seen, which can lag behind the database. It returns [ErrNoLog] if that schema cannot be
+// read at the moment.
 func (f *Feed) HasTable(name string) (bool, error) {
 	unknown, ok := f.unknownTables([]string{name})
 	if !ok {

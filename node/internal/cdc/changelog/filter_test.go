@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A name with commas selects the table of that name if there is one, and is a list of tables otherwise.
+// TestSplitLists checks how a client's list of tables is parsed. "a,b" means two tables, but "sales, 2025"
+// stays whole because the database has a table of that name.
 func TestSplitLists(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(`CREATE TABLE a(v); CREATE TABLE b(v); CREATE TABLE "sales, 2025"(v)`, false)

@@ -80,7 +80,7 @@ func (f *Feed) FollowFilter(ctx context.Context, since string, filter Filter, se
 }
 
 // ErrNoLog means that a database's change log is not available. Follow returns it if the change log does not
-// open in time. HasTable and Columns return it while the feed's private copy of the database is unavailable.
+// open in time. HasTable and Columns return it if they cannot read the schema at the moment.
 var ErrNoLog = errors.New("the change log is not available yet")
 
 // ErrSince is returned by Follow when its since argument cannot be parsed.
@@ -99,13 +99,14 @@ func (l *store) position() walstream.Position {
 
 // reader holds the state of one call to Follow.
 type reader struct {
-	feed      *Feed
-	filter    Filter
-	connected walstream.Position // The last position that was durable on a quorum when the reader connected.
+	feed   *Feed
+	filter Filter
+	// connected is the database's last quorum-committed position at the start of the call to Follow.
+	connected walstream.Position
 	send      func(Event) error
 	at        cursor
-	// id is the reader's progress, in the form of an event ID. It also advances past transactions for which
-	// nothing is sent.
+	// id records how far the change log has been read, in the form of an event ID. It advances even past
+	// transactions that the client has filtered out.
 	id id
 	// Transactions up to this position are skipped, because they committed before the reader connected.
 	after   walstream.Position
@@ -114,8 +115,8 @@ type reader struct {
 	// skip is the number of events to skip at the start of the next transaction, because the consumer was
 	// already past them when it reconnected.
 	skip int
-	// sent counts the current transaction's events that were sent, or that were skipped because the consumer
-	// resumed after them. If it stays zero, the event that ends the transaction is not sent either.
+	// sent counts the events of the current transaction that the client has received, including any from before
+	// it reconnected. The client gets an end-of-transaction event only if this count is above zero.
 	sent  int
 	event int // number of the last event read in the current transaction
 }
@@ -165,8 +166,8 @@ func (r *reader) startSnapshot(reason string) error {
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	// No longer skip transactions that committed before the reader connected. The rows about to be sent may
-	// predate those transactions.
+	// A client that asked only for new changes normally skips the commits made before it connected. Stop
+	// skipping them: the rows that it now gets may be older than those commits.
 	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
@@ -264,13 +265,14 @@ func (r *reader) sendPart(data []byte) error {
 		return nil
 	}
 	var table [2]string
-	// The JSON that the table variable was last decoded from, kept to avoid decoding it for every event.
+	// Consecutive events usually name the same table. Remember the last JSON-encoded name, to avoid decoding it
+	// again.
 	var decoded []byte
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The consumer resumed after this event, so do not send it. Count it as sent anyway, because the
-			// event that ends a transaction is sent only if the count is above zero.
+			// The client received this event before it reconnected. Count the event as sent, so that the client
+			// still gets the end of the transaction.
 			r.sent++
 			continue
 		}
@@ -282,9 +284,9 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// This event requires sending all rows again, so start a new snapshot instead of sending the event.
-			// The event's ID may hold the progress of an earlier snapshot, which is now obsolete. A consumer
-			// that reconnected with that ID would resume the obsolete snapshot.
+			// This event forces all rows to be sent again. Do not send the event itself: its ID may record how
+			// far an earlier pass over the rows got. A client that reconnected with that ID would continue the
+			// abandoned pass.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

@@ -10,30 +10,38 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// id identifies an event on every node. It consists of the bookmark (a string that identifies a commit) of the
-// event's transaction, and the event's number within that transaction. While a reader is being sent the
-// existing rows (a snapshot), the id also records the snapshot's progress. The text forms are:
+// id identifies a change event, so that a client can resume after it on any node. Its text starts with a
+// bookmark, which is a string that identifies a commit:
 //
-//	lsb1-…          the end of the transaction
-//	lsb1-…-17       its 17th event
-//	lsb1-…-0.17     the 17th event of a merged transaction that follows the bookmark
+//	lsb1-…       the end of that transaction
+//	lsb1-…-17    the 17th event of that transaction
+//
+// While a client is receiving the existing rows of tables, the id also records how far it got. Table names,
+// rowids and keys are in hexadecimal:
+//
 //	lsb1-…-17-6f726465-800000000000002a
-//	                event 17, during a snapshot that has read table "orde" up to rowid 42
+//	             table "orde" has been read up to rowid 42
 //	lsb1-…-0-746167-k0161
-//	                a snapshot that has read the WITHOUT ROWID table "tag" up to a key
+//	             the WITHOUT ROWID table "tag" has been read up to a key
 //	lsb1-…-0-61--b_62_63
-//	                a resend of some tables that has started "a", with "b" and "c" to follow
+//	             only some tables are being resent: now "a", then "b" and "c"
 //
-// A merged transaction is several transactions that one node recorded as one. A reader that disconnects inside
-// it receives it again from its start. If the reader reconnects to a node that recorded those transactions
-// separately, it gets a [Begin] event and all rows.
+// A node sometimes has to merge several transactions into one. The events of a merged transaction use the
+// bookmark of the commit before it:
+//
+//	lsb1-…-0.17  the 17th event of the merged transaction
+//
+// A client that disconnects in the middle of a merged transaction receives it again from its start. If the
+// client reconnects to a node that did not merge those transactions, it gets a [Begin] event and all rows.
 type id struct {
 	at    walstream.Position
 	event int // event number within the transaction, or 0
-	// mergedEvent is the event's number within a merged transaction (several transactions recorded as one), or
-	// 0. If it is not 0, id.at holds the position that precedes the merged transaction.
+	// mergedEvent replaces the ordinary event number if this node merged several transactions into one, and is
+	// 0 otherwise. Such an event is numbered from the position before the merged transaction.
 	mergedEvent int
-	scan        *scanPos // nil unless a snapshot is in progress
+	// scan records how far the client is in receiving the existing rows of tables. It is nil if the client is
+	// receiving only changes.
+	scan *scanPos
 }
 
 func (i id) String() string {

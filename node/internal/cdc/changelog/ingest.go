@@ -17,8 +17,9 @@ import (
 // current database.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
-		// The last commit that is durable on a quorum is from an epoch that the local transaction log has not
-		// reached. The log may therefore end with commits that a failover discarded, so process nothing yet.
+		// The cluster has committed in a newer epoch, but this node's transaction log is still in an older one.
+		// Its last transactions may have been lost in the failover. Emit no change events until the log reaches
+		// the new epoch.
 		return nil
 	}
 	err := f.ingestLogged(ctx, committed)
@@ -55,9 +56,9 @@ func (f *Feed) ingestLogged(ctx context.Context, committed walstream.Position) e
 	return nil
 }
 
-// ingestTxn appends the events of txn to the change log and applies txn to the feed's private copy of the
-// database. The merged argument is true if txn was built by comparing pages, to replace transactions that are
-// missing from the transaction log.
+// ingestTxn appends the row changes of txn to the change log. It also applies txn to the private copy of the
+// database from which those changes are computed. Set merged if txn stands in for a run of transactions that
+// are missing from the transaction log.
 func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -17,16 +17,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// chunkBytes is the size of each read when a database snapshot is compared with the feed's private copy of the
-// database.
+// chunkBytes is how many bytes are read at a time when two versions of a database are compared page by page.
 const chunkBytes = 1 << 20
 
-// reset rebuilds the feed's private copy of the database from a new snapshot, and restarts the change log at
-// the snapshot's position. Readers receive the reason in a Begin event.
+// reset restarts the change log from the current state of the database, and rebuilds the private copy from
+// which row changes are computed. Clients get a Begin event with the given reason, and then all rows.
 //
-// If the given position is not zero, reset waits for a snapshot that is past it. A lagging follower could
-// otherwise take its snapshot before the transaction that caused the reset, and then fail on that transaction
-// again.
+// If a transaction could not be processed, pass the position just before it. reset then waits until the
+// database is past that position. Otherwise a lagging follower could restart before the transaction and fail on
+// it again.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -83,13 +82,13 @@ func (f *Feed) snapshot(ctx context.Context, after walstream.Position) (*pull.Sn
 	}
 }
 
-// fill writes the database snapshot s into c, the feed's new private copy of the database. If the file system
-// supports it, fill first clones the database file. It then writes only the pages in which the clone differs
-// from the snapshot.
+// fill writes the database snapshot s into the empty copy c. To save space, it first clones the database file
+// if the file system supports that. It then writes only the pages in which the clone differs from the snapshot.
 func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error {
 	shared := f.cfg.Database.Clone(c.file) == nil
 	if !shared {
-		if err := c.file.Truncate(0); err != nil { // the failed clone may have left partial data
+		// The attempt to clone the database file failed, but may have left partial data.
+		if err := c.file.Truncate(0); err != nil {
 			return err
 		}
 		if err := f.checkFreeSpace(int64(c.count) * int64(c.size)); err != nil {
@@ -111,7 +110,8 @@ func (f *Feed) fill(ctx context.Context, c *privateCopy, s *pull.Snapshot) error
 func (f *Feed) checkFreeSpace(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(f.cfg.Dir, &st); err != nil {
-		return nil // Skip the check. If space is short, the writes will fail later.
+		// The free space is unknown, so assume that there is enough. If not, a later write fails.
+		return nil
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+bytes/16 {
 		return fmt.Errorf("change data capture for %s needs a private copy of %d MB, but %s has %d MB free; free disk space, "+
@@ -153,8 +153,9 @@ func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func
 	return nil
 }
 
-// catchUpByDiff bridges a gap in the transaction log. It compares the current database with the feed's private
-// copy of it, and records the difference in the change log as one transaction.
+// catchUpByDiff bridges a gap in the transaction log. A [Feed] has a private copy of the database, which is
+// still in the state before the gap. catchUpByDiff compares that copy with the current database and records the
+// difference in the change log as one transaction.
 func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	// Write the buffered pages to the feed's private copy of the database first, because the page comparison
 	// below reads only the copy's file.
@@ -198,7 +199,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	// Sync the feed's private copy of the database now. The pages just applied to it were found by comparison,
-	// so after a crash they could not be replayed from the transaction log.
+	// Sync the private copy of the database now. Crash recovery updates that copy from the transaction log,
+	// which lacks the changes that were just applied.
 	return f.flush(true)
 }

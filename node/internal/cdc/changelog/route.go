@@ -9,10 +9,11 @@ import (
 // errRestart means that the reader can continue only by receiving all rows again, in a new full snapshot.
 var errRestart = errors.New("restart the snapshot")
 
-// route returns the data to send to the consumer for an event of the given table, or nil to send nothing. If
-// the reader is being sent existing rows (a snapshot), route also adjusts the snapshot's progress. The third
-// argument is the table's previous name if the event renames the table, and empty otherwise. route returns
-// errRestart if the reader needs all rows again.
+// route decides what a client gets for an event of the given table. It returns the data to send, or nil to send
+// nothing. The third argument is the table's old name if the event is a rename, and empty otherwise.
+//
+// An event can also make it necessary to resend existing rows. route schedules that for a single table, or
+// returns errRestart if the client must start over with all tables.
 func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	if was != "" {
 		return r.routeRename(table, was, event)
@@ -22,36 +23,36 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// The snapshot has not reached this table yet, so the rows that it sends later will include this
-		// change. Skip the event, unless it is a DROP TABLE during a backfill (a resend of some tables). The
-		// consumer needs that drop, because it may still have the table's old rows.
+		// The client has yet to receive this table's existing rows. They will include this change, so skip the
+		// event.
+		//
+		// If only some tables are being resent, the client may still have an old version of this table. It must
+		// then get a DROP TABLE.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
 		return nil, nil
-	// The table's rows got new rowids while they were being sent. The event does not list the new rowids: the
-	// consumer derives them by counting all rows. It has only some of the rows, so send the table again
-	// instead.
+	// The table's rowids were reassigned as 1, 2, 3 and so on. A client can renumber its own rows to match only
+	// if it has all of them. This client is still receiving the table, so send the table again from its start.
 	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
-	// The schema change may have reordered the rows of the table that is being sent, so send that table again
-	// from its start.
+	// The client is partway through receiving this table's existing rows, and a schema change may have
+	// reordered them. Start the table again, so that no row is missed.
 	case kind == Schema && p.reading(table):
 		r.id.scan = p.enter(p.table)
 	}
 	return event, nil
 }
 
-// routeRename returns the data to send for an event that renames a table, or nil to send nothing. If the
-// reader's filter selects both the old and the new name, the event is normally sent unchanged.
+// routeRename returns the data to send to a client for a table rename, or nil to send nothing. Normally that is
+// the unchanged event.
 //
-// The consumer cannot simply rename its table if the filter selects only one of the names. The same is true
-// while the rows of either name are due to be resent. In these cases routeRename returns a drop event for the
-// old name, if that name is selected. It also schedules sending all rows under the new name, if that name is
-// selected.
+// A client cannot follow a rename if it subscribes to only one of the two names, or is still waiting for rows
+// under either name. The rename then becomes two steps: drop the old table, and send all rows of the new one.
+// Each step applies only if the client subscribes to that name.
 //
-// It returns errRestart if a selected table is renamed during a full snapshot, or if too many tables are queued
-// for resending.
+// routeRename returns errRestart if the client must start over with all tables. That happens if it was in the
+// middle of receiving all tables, or if too many tables are waiting to be resent.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {

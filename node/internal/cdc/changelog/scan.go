@@ -9,18 +9,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// scanPos is the progress of a snapshot, which sends a reader the existing rows of tables. A full snapshot
-// reads the tables in name order, so all tables that sort before the current one are complete. A backfill is
-// a partial snapshot: it reads only the current table and then the tables in queue.
+// scanPos records how far a client is in receiving the existing rows of tables. Normally all tables are sent,
+// in name order, so those that sort before the current table are done. In a backfill, only an explicit list of
+// tables is sent.
 //
-// A scanPos is not modified once a reader points to it, so the reader can detect a change by comparing
-// pointers.
+// A scanPos is immutable once it is in use, so comparing pointers detects a change.
 type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last primary key read from a WITHOUT ROWID table. If key is empty for such a table although
-	// the begun field is set, all of the table's rows have been read.
+	// key is the last primary key read from a WITHOUT ROWID table. Event IDs from older lsnode versions have no
+	// key. They mark such a table as finished by setting begun and leaving key empty.
 	key rows.Cursor
 
 	backfill bool
@@ -29,13 +28,13 @@ type scanPos struct {
 	queue []string
 }
 
-// maxQueueBytes limits the total length of the table names that are queued for resending to a reader. The limit
-// keeps event IDs short: each ID lists the queued names, so that the reader can resume from it. Beyond the
-// limit, the reader gets all rows of all its tables instead.
+// maxQueueBytes keeps event IDs short. When individual tables are resent to a client, each event ID lists the
+// tables still to come, so that the client can resume. If their names total more than maxQueueBytes, the client
+// starts over with all its tables instead.
 const maxQueueBytes = 160
 
-// pending reports whether the snapshot has yet to start sending the rows of the given table. Row changes in
-// such a table need not be sent, because the snapshot will include them. p may be nil.
+// pending reports whether a client is still waiting for the first existing row of the given table. Changes to
+// such a table need not be sent, because the rows will include them when they are read. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -50,16 +49,15 @@ func (p *scanPos) pending(table string) bool {
 // nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
-// enter returns a copy of p, the progress in sending existing rows, that is set to the start of the given
-// table. The table's name must be in lower case.
+// enter returns a copy of p that points to the start of the given table. The name must be in lower case.
 func (p *scanPos) enter(table string) *scanPos {
 	queue := slices.DeleteFunc(slices.Clone(p.queue), func(name string) bool { return name == table })
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// including returns a version of p, the progress in sending existing rows, under which all rows of the given
-// table are also sent. It returns false if that is possible only by starting over with all tables. p may be
-// nil.
+// including adds a table to those whose existing rows are still to be sent. It returns the result and does not
+// modify p, which may be nil. It returns false if the table cannot be added, in which case the client must
+// start over with all tables.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -81,21 +79,22 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	return &next, size <= maxQueueBytes
 }
 
-// move summarizes the rows of one table that a transaction moved to lower rowids without changing their values.
-// VACUUM or a table rebuild can do that if the primary key is not the rowid. Such rows produce no events, so a
-// snapshot that is reading the table in rowid order could miss them.
+// move summarizes the rows of one table whose rowids decreased in a transaction while their values stayed the
+// same. VACUUM or a table rebuild can cause that if the primary key is not the rowid. Clients are not told
+// about such rows. A client that is partway through receiving the table in rowid order could therefore miss
+// them.
 type move struct {
 	Table string `json:"table"`
-	// From is the highest old rowid among the rows to which the transaction gave lower rowids.
+	// From is the highest rowid that any of the moved rows had before the transaction.
 	From int64 `json:"from"`
-	// To is the lowest new rowid among the rows to which the transaction gave lower rowids.
+	// To is the lowest rowid that any of the moved rows has after the transaction.
 	To int64 `json:"to"`
 }
 
-// after returns the progress from which a snapshot continues after the change log entry with header h. A
-// snapshot reads a table in rowid order, so it would miss an unread row that gets a rowid it has already
-// passed. If the entry may have caused that, the result is rewound to include the row. Reading rows twice is
-// harmless. p may be nil.
+// after returns where to continue reading a table's existing rows after the change log entry h. Rows are read
+// in rowid order. Suppose that reading has reached rowid 50 and a transaction moves row 60 to rowid 10: that
+// row would be missed. If h may describe such a move, the result is rewound to include the row. Reading a row
+// twice is harmless. p may be nil.
 func (p *scanPos) after(h head) *scanPos {
 	if p == nil || !p.begun || p.key != "" {
 		return p
@@ -116,13 +115,12 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
-// WithBackfill returns a starting point for [Feed.Follow] that resumes after the given event ID and also sends
-// the given tables again. For each table, the reader gets a [Schema] event with the table's definition,
-// followed by the table's rows. Ongoing changes are interleaved with those rows. A [Complete] event follows the
-// last table.
+// WithBackfill extends an event ID with a request to send the given tables again. Pass the result to
+// [Feed.Follow], which then resumes after that event. For each table, the client gets a [Schema] event and then
+// the rows, interleaved with ongoing changes. A [Complete] event follows the last table.
 //
-// If the tables cannot be added to the event ID, for example because their names are too long, WithBackfill
-// returns [Start]. The reader then gets all rows of all its tables.
+// An ID cannot hold every such request: the names may be too long, for example. WithBackfill then returns
+// [Start], which requests all rows of all the client's tables.
 func WithBackfill(since string, tables ...string) (string, error) {
 	if since == Start {
 		return Start, nil

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// readRows and readBytes limit one chunk of the existing rows that are sent to a reader. A chunk ends once
-	// it reaches either limit. The feed processes no transactions while it reads a chunk.
+	// The existing rows of a table are sent to a client in chunks. A chunk ends once it has readRows events or
+	// readBytes bytes. The limits matter because no new changes can be recorded while a chunk is being read.
 	readRows  = 1000
 	readBytes = 1 << 20
 )
 
-// snapshotChunk is one batch of the events that send a reader the existing rows (a snapshot). All its rows are
-// read at the same point in the change log.
+// snapshotChunk is one batch of a snapshot. A snapshot sends the existing rows of tables to a client, as
+// events. All rows in a batch are read from the same state of the database.
 type snapshotChunk struct {
-	end    cursor   // end of the change log at the time the rows were read
+	end    cursor   // where the change log ended when this chunk was read
 	scan   *scanPos // snapshot progress after the chunk
-	bytes  int      // size of the events
+	bytes  int      // total size of the data in this chunk's events
 	done   bool     // this is the last chunk
 	events []snapshotEvent
 }
 
-// snapshotEvent is one of the events that send a reader the existing rows of tables (a snapshot). Its scan
-// field says where the snapshot continues after this event.
+// snapshotEvent carries one existing row, or one table definition, to a client. Its scan field records where
+// reading continues after this event.
 type snapshotEvent struct {
 	kind string
 	data []byte
@@ -43,8 +43,8 @@ type snapshotEvent struct {
 func (r *reader) sendChunk(ctx context.Context) error {
 	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
-		// The rows come from the feed's private copy of the database, so wait for that copy to be reopened or
-		// rebuilt. After a rebuild, the reader gets all rows from the start.
+		// Rows are read from a private copy of the database, which is unavailable at the moment. Wait, and let
+		// the caller try again. If the copy has to be rebuilt, the client starts over with all rows.
 		select {
 		case <-r.feed.store.grown():
 			return nil
@@ -62,8 +62,8 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		// The changes just processed affected which rows must be sent next, so discard the rows that were read
-		// before them.
+		// The chunk of rows that was just read is out of date: a change before it, such as a table rename,
+		// altered which rows the client needs next. Discard the chunk; the next call reads a new one.
 		return nil
 	}
 	for _, e := range next.events {
@@ -82,11 +82,12 @@ func (r *reader) sendChunk(ctx context.Context) error {
 // Completed returns the event that ends a snapshot, with the given ID.
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
-// errNoCopy means that the feed's private copy of the database is temporarily unavailable.
+// errNoCopy means that existing rows cannot be read at the moment. They come from a private copy of the
+// database, which is being reopened or rebuilt.
 var errNoCopy = errors.New("the private copy is being created")
 
-// readChunk reads the next chunk of a snapshot, starting at the given position. It holds f.mu, so the rows
-// are consistent with the end of the change log.
+// readChunk reads the next batch of existing rows for a client, starting at the given position. No transaction
+// is processed during the call, so the rows reflect exactly the changes that are in the change log.
 func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -96,7 +97,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// Finish the partly read table first, because tables that are queued for resending may sort before it.
+	// Finish the partly sent table before starting another. The loop below goes in name order, so it could
+	// otherwise switch to a waiting table with an earlier name.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err

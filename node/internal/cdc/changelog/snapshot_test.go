@@ -69,8 +69,9 @@ func (c *consumer) expect(w *fixture, begins int) {
 	}
 }
 
-// A reader that is being sent a table in rowid order must not miss rows whose rowids drop in the meantime, as
-// in a table rebuild. The rows keep their values, so no change events report them.
+// TestSnapshotWhileRowsMove checks that a client gets every existing row of a table, even if rowids change
+// while the table is being sent. Rows are sent in rowid order, and a table rebuild can move an unsent row to a
+// rowid that was already passed. No change event reports such a move.
 func TestSnapshotWhileRowsMove(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -107,9 +108,10 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// A snapshot, which reads a table in rowid order, must go back if unread rows may have received lower rowids.
-// Change log entries from earlier lsnode versions do not record rowid changes, so such an entry restarts the
-// current table. A newer entry leaves the snapshot's progress alone if its rowid changes cannot hide a row.
+// TestSnapshotAcrossOldEntries checks when a half-sent table must be sent again from its start. Rows are sent
+// in rowid order, so a row can be missed if its rowid decreases. Log entries from earlier lsnode versions do
+// not say whether that happened, so they force a restart. Newer entries list the rowid changes, and harmless
+// ones must not cause a restart.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -143,9 +145,9 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// Event IDs from earlier lsnode versions must still work. They do not record a primary key for a WITHOUT
-	// ROWID table. An ID without a rowid stands for the start of the table, so all rows are sent. An ID with a
-	// placeholder rowid stands for the end of the table, so no rows are sent.
+	// Event IDs from earlier lsnode versions must still work. For a WITHOUT ROWID table, they record only "not
+	// started" or "finished". The first ID below means "not started", so all rows are sent. The second ends in
+	// a dummy number that means "finished", so no rows are sent.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -154,8 +156,9 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	}
 }
 
-// A table that is renamed to a name that the filter selects arrives with its rows, even if the consumer
-// reconnects after every event.
+// TestRenameAcrossFilter checks renames into and out of a client's table filter. For example, the client
+// subscribes to "a" but not "a_new", and "a_new" is renamed to "a". The client must then get the table's
+// existing rows, even if it reconnects after every event.
 func TestRenameAcrossFilter(t *testing.T) {
 	for name, filter := range map[string]Filter{
 		"tables":  {Tables: []string{"A", "b", "c"}},
@@ -227,8 +230,8 @@ func TestWithBackfill(t *testing.T) {
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
 		{at + "-3", "A", at + "-3---b_61"},
-		// A snapshot of all tables, in name order, is at table "b". It will reach "c" anyway, so the ID does
-		// not change.
+		// The client is receiving all tables in name order and is at "b" (hex 62). It will get "c" anyway, so
+		// requesting "c" leaves its event ID unchanged.
 		{at + "-0-62-", "c", at + "-0-62-"},
 		{at + "-0-62-", "a", Start},
 		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},
@@ -338,8 +341,9 @@ func TestWarnUnknown(t *testing.T) {
 	}
 }
 
-// A transaction swaps two values of a UNIQUE column, which plain updates cannot apply. Both methods in
-// docs/changes.md must work: INSERT OR REPLACE, and deleting all changed rows before inserting them.
+// TestUniqueConstraint checks that a client can replay a transaction that swaps two values of a UNIQUE column.
+// Replaying it one UPDATE at a time violates the constraint. docs/changes.md offers two alternatives, and both
+// must work: use INSERT OR REPLACE, or delete all changed rows and then insert them.
 func TestUniqueConstraint(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE u(id INTEGER PRIMARY KEY, mail TEXT UNIQUE); INSERT INTO u VALUES(1,'a'),(2,'b'),(3,'c')", false)
@@ -357,7 +361,8 @@ func TestUniqueConstraint(t *testing.T) {
 		}
 	}
 	var changes []change
-	replacing.read(f, Filter{}, func(e Event) bool { // cdctest.Copy uses INSERT OR REPLACE
+	// Test the first method: this consumer applies each change with INSERT OR REPLACE as it reads.
+	replacing.read(f, Filter{}, func(e Event) bool {
 		if e.Type == Change {
 			changes = append(changes, change{})
 			dbtest.Must(t, json.Unmarshal(e.Data, &changes[len(changes)-1]))

@@ -19,7 +19,7 @@ type spool struct {
 	size int64
 }
 
-// Write appends bytes.
+// Write appends b to the spool. It moves the spool's content to a temporary file once it exceeds spoolMemory.
 func (s *spool) Write(b []byte) (int, error) {
 	if s.file == nil && len(s.mem)+len(b) > spoolMemory {
 		file, err := durable.Nameless(s.dir)
@@ -56,8 +56,8 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset empties the spool and invalidates the slices returned by read. It keeps the spool's memory for reuse,
-// unless that memory is larger than 1 MiB and has not been written since the previous reset.
+// reset empties the spool and invalidates the slices returned by read. It normally keeps the memory buffer for
+// reuse. It frees a buffer of more than 1 MiB that has been idle since the previous reset.
 func (s *spool) reset() {
 	if s.file != nil {
 		_ = s.file.Close() // the file is unlinked, so closing discards it

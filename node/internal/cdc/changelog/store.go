@@ -23,15 +23,19 @@ import (
 //
 //	length (4) | CRC-32C of kind and data (4) | kind (1) | data
 //
-// A transaction is a header (entryHead), one or more batches of events (entryPart), and an entryEnd. Recovery
-// truncates an incomplete transaction at the end of the last segment.
+// A transaction normally consists of an entryHead, one or more entryParts with its events, and an entryEnd.
+// Recovery truncates an incomplete transaction at the end of the last segment.
 //
-// A transaction can give rows lower rowids without changing their values, which produces no events (see
-// [move]). Such a transaction has a header just before its entryEnd that describes the rowid changes. If it has
-// no events at all, it consists of only that header and the entryEnd.
+// Some transactions, such as VACUUM, move rows to lower rowids without changing their values. No event reports
+// that, so an extra entryHead summarizes the moves (see [move]). There are thus two more layouts:
+//
+//	entryHead entryPart... entryHead entryEnd   events and moved rows
+//	entryHead entryEnd                          moved rows only
 const (
-	entryMark       = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
-	entryReset      = 'A' // the change log restarts at a position; readers need all rows
+	entryMark = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
+	// entryReset marks a break in the change log. Changes before it may be missing, so a client that reaches it
+	// must discard its data and receive all rows again.
+	entryReset      = 'A'
 	entryHead       = 'T' // start of a transaction
 	entryPart       = 'E' // events of the transaction, one per line
 	entryEnd        = 'Z' // end of the transaction
@@ -42,28 +46,30 @@ const (
 	segmentSuffix   = ".changes"
 )
 
-// head is the JSON payload of three kinds of change log entry: the start of a transaction (entryHead), a
-// position without events (entryMark), and a restart of the change log (entryReset).
+// head is the JSON payload of a change log entry that records a database position. Most such entries start a
+// transaction (entryHead). The others advance the position when there are no row changes to report (entryMark),
+// or tell clients to start over (entryReset).
 type head struct {
 	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
-	// Post is the position after the transaction. In an entry that is not part of a transaction, it is the
-	// position that the change log has reached.
+	// Post is the database position after the transaction. An entryMark or entryReset has no transaction, and
+	// stores the current position here.
 	Post walstream.Position `json:"post"`
 	// Commit time of the transaction or, in a segment's first entry, the segment's creation time. In Unix
 	// milliseconds.
 	Time int64 `json:"time,omitempty"`
-	// Merged is set if this change log entry was built by comparing database pages, because the node's
-	// transaction log no longer had the original transactions. Other nodes may have a separate change log entry
-	// for each of those transactions.
+	// Merged is set if this entry combines several transactions. That happens when this node no longer has the
+	// individual transactions and can only compute their net effect. Other nodes may have recorded them
+	// separately, so a client cannot rely on finding the same events there.
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is true if the entry's writer records, in the Moves field, when unchanged rows get lower
-	// rowids. It is false in entries written by earlier lsnode versions.
+	// TracksMoves is false in entries from earlier lsnode versions, which did not write the Moves field. In
+	// such an entry, an empty Moves does not prove that the rowids stayed the same.
 	TracksMoves bool `json:"tracks_moves,omitempty"`
-	// Moves summarizes, for each table, the rows that got lower rowids without a change to their values, as in
-	// a VACUUM. It is set only in the header that directly precedes the transaction's end.
+	// Moves summarizes, per table, the rows whose rowids decreased while their values stayed the same, as in a
+	// VACUUM. The moves are known only at the end of a transaction, so they are stored in an extra header
+	// there.
 	Moves []move `json:"moves,omitempty"`
 }
 
@@ -322,9 +328,9 @@ func (l *store) sync() error {
 	return nil
 }
 
-// rotate discards any uncommitted entries and starts a new segment at the given position. If reason is not
-// empty, the segment's first entry restarts the change log, so readers get all rows again. Otherwise that entry
-// only records the position.
+// rotate starts a new segment file at the given position, after discarding any partly written transaction. A
+// non-empty reason marks a break in the change log: clients that reach the new segment must start over with all
+// rows.
 func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	next := &segment{no: 1, first: at, created: time.Now()}
 	if len(l.segments) > 0 {
@@ -365,11 +371,12 @@ func (l *store) rotate(at walstream.Position, reason string) (err error) {
 	return nil
 }
 
-// expire applies the size and age limits. All entries must be committed before the call.
+// expire deletes the oldest part of the change log to meet the size and age limits. It must not be called while
+// a transaction is partly written.
 //
-// Only whole segments can be removed. expire therefore starts a new segment once the current segment's first
-// transaction is older than 1/8 of the age limit. An event is thus retained for at most about 9/8 of the age
-// limit, even if little is written.
+// The log is deleted one file at a time, and the current file is never deleted. On a quiet database, old
+// changes could stay in that file forever. expire therefore starts a new file once the current one holds a
+// change older than 1/8 of the age limit. No change is then retained for much more than 9/8 of the limit.
 func (l *store) expire(bytes int64, age time.Duration) error {
 	if err := l.trim(bytes, age); err != nil || l.oldest.IsZero() || time.Since(l.oldest) <= age/8 {
 		return err

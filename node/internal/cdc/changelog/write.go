@@ -95,9 +95,9 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// moved records that a row of t got a lower rowid without a change to its values. A reader that is receiving
-// the table in rowid order may already be past the new rowid, and would miss the row. moved ignores changes to
-// higher rowids, and the shadow tables of virtual tables.
+// moved is called for a row whose rowid changed while its values stayed the same. If the rowid decreased, it
+// records the move, because a client that is receiving the table in rowid order could miss the row. It ignores
+// the shadow tables of virtual tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return
@@ -109,8 +109,8 @@ func (w *writer) moved(t *rows.Table, from, to int64) {
 	m.From, m.To = max(m.From, from), min(m.To, to)
 }
 
-// writeChange numbers a row event within its transaction and within its table, and adds the event to the change
-// log.
+// writeChange adds a row event to the change log. It gives the event two sequence numbers: one counts all row
+// events of the transaction, and the other counts only those of the same table.
 func (w *writer) writeChange(row []byte) error {
 	if n := len(w.counts); n == 0 || w.counts[n-1].Table != w.table.Name {
 		w.counts = append(w.counts, debezium.Count{Table: w.table.Name})
@@ -121,7 +121,8 @@ func (w *writer) writeChange(row []byte) error {
 	return w.writeLine(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
 }
 
-// endTable writes the current table's deferred inserts and updates.
+// endTable writes the inserts and updates of the current table. They were held back until now so that the
+// table's deletes come first.
 func (w *writer) endTable() error {
 	for at := int64(0); at < w.deferred.size; {
 		b, err := w.deferred.read(at, 4)
@@ -175,9 +176,9 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log. If the transaction produced no events, end normally writes
-// nothing. The exception is a transaction that gave unchanged rows lower rowids: readers that are receiving a
-// table in rowid order need to know that.
+// end commits the transaction to the change log. A transaction without events is left out, unless it moved rows
+// to lower rowids. A client that is partway through reading the table in rowid order must then go back, or it
+// could miss those rows.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

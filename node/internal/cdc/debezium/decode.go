@@ -55,10 +55,13 @@ func (o object) append(b []byte) []byte {
 	return append(b, '}')
 }
 
-// rowEvent is a row event that was decoded in order to remove values from it.
+// rowEvent is the decoded form of a row change event. [Shorten] and [WithoutColumns] use it to edit the event's
+// column values.
 type rowEvent struct {
-	envelope      object
-	source        object   // The event's "source" object, without the members that describe how values are encoded.
+	envelope object
+	// source is the event's "source" object without its per-column notes, such as the list of base64-encoded
+	// columns. Editing the columns can invalidate those notes, so encode regenerates them.
+	source        object
 	before, after []column // the row before and after the change; nil if the event has null there
 }
 
@@ -82,9 +85,11 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes the "before" or "after" row of an event. Members of the event's "source" object, such as
-// "base64", say how each value is encoded. A member whose name has the given suffix, such as "base64_before",
-// takes precedence over the plain one.
+// parseImage decodes the "before" or "after" row of an event. It looks up each column's encoding in the event's
+// "source" object, where "base64", for example, lists the base64-encoded columns.
+//
+// The old row can have its own lists. With the suffix "_before", parseImage tries "base64_before" first and
+// falls back to "base64".
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {
@@ -95,7 +100,9 @@ func parseImage(data []byte, source object, suffix string) []column {
 		if value == nil {
 			value = source.get(name)
 		}
-		_ = json.Unmarshal(value, into) // If the member is missing, the list stays empty.
+		// These fields of the event are optional. If one is absent, Unmarshal fails and leaves its target
+		// empty.
+		_ = json.Unmarshal(value, into)
 	}
 	var base64, unavailable []string
 	var types map[string]string
@@ -110,8 +117,8 @@ func parseImage(data []byte, source object, suffix string) []column {
 	return columns
 }
 
-// encode returns the event as JSON. It rebuilds the members of "source" that describe how the values are
-// encoded.
+// encode returns the event as JSON. It regenerates the event's per-column notes, such as the list of
+// base64-encoded columns, to match the current values.
 func (e rowEvent) encode() []byte {
 	before, was := encodeImage(e.before)
 	after, now := encodeImage(e.after)

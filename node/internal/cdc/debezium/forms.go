@@ -8,9 +8,11 @@ type columnForm struct {
 	form
 }
 
-// formFields are the members of an event's "source" object that describe how the row's values are encoded.
-// Each describes the new row or, for a delete, the old row. If the old row of an update needs a different
-// description, a second member with the suffix "_before" holds it.
+// formFields are the JSON fields in an event's "source" object that tell a client how to decode column values.
+// For example, "base64" lists the base64-encoded columns.
+//
+// The fields apply to both the old and the new row. If the two rows differ in this respect, the old row gets
+// its own field, such as "base64_before".
 var formFields = []struct {
 	name   string
 	encode func([]columnForm) []byte
@@ -22,9 +24,9 @@ var formFields = []struct {
 
 const beforeSuffix = "_before"
 
-// appendForms appends the JSON members that say how column values are encoded, such as "base64". b must end in
-// an event's "source" object that is not closed yet. The two slices describe the old and the new row. If the
-// event has only one row, pass its slice for both.
+// appendForms appends the JSON fields that tell a client how to decode column values, such as the list of
+// base64-encoded columns. The caller writes the braces and at least one earlier field of the enclosing object.
+// An insert or delete has only one row; pass that row's columns as both the old and the new.
 func appendForms(b []byte, before, after []columnForm) []byte {
 	if len(before) == 0 && len(after) == 0 {
 		return b
@@ -52,8 +54,9 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 	return appendNames(nil, names)
 }
 
-// typesOf returns a JSON object that maps column names to SQLite storage classes. It lists a column only if the
-// value is a number that was encoded as a JSON string, or text that was encoded as base64.
+// typesOf returns a JSON object that gives the SQLite type of each column whose JSON value is misleading. For
+// example, a very large integer is written as a JSON string and would pass for text. Text that is written as
+// base64 would pass for a blob.
 func typesOf(all []columnForm) []byte {
 	var types object
 	for _, c := range all {

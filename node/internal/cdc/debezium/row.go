@@ -45,7 +45,8 @@ func (s *Source) appendTime(b []byte) []byte {
 	return strconv.AppendInt(append(b, `,"ts_ms":`...), s.Time.UnixMilli(), 10)
 }
 
-// AppendOrder closes a row event, adding its sequence numbers within the transaction and within its table.
+// AppendOrder completes the JSON object that [Source.AppendRow] started. It adds the transaction ID, the
+// event's sequence numbers within the transaction and within its table, and the closing brace.
 func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	b = strconv.AppendUint(append(b, `,"transaction":{"id":"`...), txid, 10)
 	b = strconv.AppendInt(append(b, `","total_order":`...), int64(total), 10)
@@ -70,9 +71,11 @@ func (s *Source) append(b []byte, table string) []byte {
 
 // image holds a row's values either before or after a change.
 type image struct {
-	t     *rows.Table
-	row   []rows.Value
-	forms []columnForm // The encodings of the columns whose JSON value is ambiguous, such as a blob written as a string.
+	t   *rows.Table
+	row []rows.Value
+	// forms has an entry for each column that a client cannot decode from its JSON value alone. For example, a
+	// base64-encoded blob looks like text.
+	forms []columnForm
 }
 
 func (m *image) append(b []byte) []byte {

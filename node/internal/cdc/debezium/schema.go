@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// AppendSchema appends a table event as a Debezium schema change. For an altered table, "from" gives the
-// previous name of the table and of each column. A null there marks a new column, for which existing rows
-// have the default value.
+// AppendSchema appends a Debezium schema change event for a table that was created, altered or dropped. For an
+// altered table, the JSON includes a "from" object with the old table name and each column's old name. A newly
+// added column has null as its old name, and existing rows have its default value.
 func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	t, change := e.Table, map[rows.Op]string{rows.TableCreated: "CREATE", rows.TableDropped: "DROP",
 		rows.TableAltered: "ALTER"}[e.Op]
@@ -32,14 +32,14 @@ func (s *Source) AppendSchema(b []byte, e *rows.Event) []byte {
 	return append(s.appendTime(append(b, `}]`...)), '}')
 }
 
-// IsDrop reports whether a schema event drops its table. A substring search is safe, because the pattern
-// has unescaped quotes and so cannot occur inside a JSON string.
+// IsDrop reports whether a schema event drops its table. It searches the JSON text instead of decoding it.
+// Table names and SQL text cannot cause a false match, because quotes inside JSON strings are escaped.
 func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }
 
-// DropInstead returns a schema event that drops table. It copies the database, transaction and time from
-// the given schema event.
+// DropInstead builds a DROP TABLE event to send in place of another schema event, such as a rename. The new
+// event has the same database, transaction and time as the original.
 func DropInstead(event []byte, table string) ([]byte, error) {
 	var e struct {
 		Source struct {

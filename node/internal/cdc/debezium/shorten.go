@@ -9,9 +9,9 @@ import (
 // minOmitted is the length in bytes that an encoded value must exceed to be worth omitting.
 const minOmitted = 100
 
-// Shorten replaces the longest values of a row event with [Unavailable] until the event fits in limit
-// bytes, and names those columns in "source". It omits a value of the after image only if omitting the long
-// values of the before image is not enough. The result may still exceed the limit.
+// Shorten tries to fit a row event into limit bytes by replacing its longest values with [Unavailable]. It
+// prefers to give up values of the old row, and keeps as much of the new row as it can. The resulting event
+// lists the affected columns. It may still exceed the limit.
 func Shorten(event []byte, limit int) []byte {
 	if len(event) <= limit {
 		return event
@@ -52,9 +52,9 @@ func omit(columns []column, indexes []int) []column {
 	return columns
 }
 
-// WithoutColumns removes the columns for which the drop callback returns true from a row event. It removes them
-// from the old row, the new row, and the members of "source" that describe value encodings. It leaves "key" as
-// it is. An event that is not a row event is returned unchanged.
+// WithoutColumns removes from a row event the columns for which the callback returns true. They disappear from
+// the old row, the new row, and metadata such as the list of base64-encoded columns. The event's "key" object
+// is not changed. Other kinds of event are returned as they are.
 func WithoutColumns(event []byte, drop func(column string) bool) []byte {
 	e, ok := parseRow(event)
 	if !ok {

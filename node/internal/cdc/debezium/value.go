@@ -26,8 +26,8 @@ const (
 type form struct {
 	// base64 is set if the value is base64-encoded, because it is a blob or text that is not valid UTF-8.
 	base64 bool
-	// kind is the value's SQLite storage class, if the JSON would suggest another. It is "integer" or "real"
-	// for a number encoded as a JSON string, "text" for base64-encoded text, and empty otherwise.
+	// kind names the value's SQLite type when the JSON encoding hides it. It is "integer" or "real" for a
+	// number written as a JSON string, and "text" for text written as base64. Otherwise it is empty.
 	kind string
 	// unavailable is set if the value was too large and was replaced with the [Unavailable] placeholder.
 	unavailable bool

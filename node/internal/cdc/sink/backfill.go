@@ -40,9 +40,8 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Reject the backfill (a resend of tables) if delivery has stalled to avoid revealing values that the
-	// sink's options exclude. A backfill skips the table's undelivered events. If one of those renames an
-	// excluded column, the resent rows would reveal the column's values under the new name.
+	// Delivery pauses when it suspects that an excluded column was renamed. Do not resend tables during such a
+	// pause. A resend would skip the rename event and reveal the column's values under the new name.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}
@@ -62,8 +61,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	}
 }
 
-// startBackfill records in the receiver's offset that all rows of the given tables must be sent again, and
-// saves the offset. The delivery must not be reading the change log during the call.
+// startBackfill schedules all rows of the given tables to be sent again. It saves the request in the cluster
+// state, as part of the receiver's progress. The caller must first stop the goroutine that sends events to this
+// receiver.
 func (d *delivery) startBackfill(ctx context.Context, tables []string) error {
 	at, err := d.currentOffset().withBackfill(tables)
 	if err != nil {

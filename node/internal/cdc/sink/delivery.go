@@ -43,8 +43,8 @@ type delivery struct {
 	warning string    // a likely mistake in the sink's options that does not stop delivery; guarded by mu
 }
 
-// run delivers events until ctx is canceled. For each request to resend tables (a backfill), it stops reading
-// the change log, saves the request in the offset, and resumes.
+// run delivers events until ctx is canceled. When a request to resend tables arrives, run pauses sending, saves
+// the request in the cluster state, and resumes.
 func (d *delivery) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		following, interrupt := context.WithCancel(ctx)
@@ -82,9 +82,9 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow delivers the events after the given offset. It first saves that offset in the cluster state. The IDs
-// by which the receiver detects duplicate messages include parts of the offset, and the next primary must
-// generate the same IDs.
+// follow sends the events after the given offset to the receiver. It saves the offset in the cluster state
+// first, because message IDs are partly derived from it. After a failover, the next primary must derive the
+// same IDs, or the receiver could not recognize duplicates.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -98,19 +98,19 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.selection.filter(), handle)
 }
 
-// eventHandler returns the callback that receives events from the change log and sends them in batches. A batch
-// never spans two transactions, so a new primary resends identical batches of changes and not merely identical
-// events.
+// eventHandler returns a callback that sends change log events to the receiver in batches. A batch never spans
+// two transactions, so changes that are resent after a failover form the same batches.
 //
-// While the receiver is being sent all existing rows (a snapshot), the callback saves the offset in the cluster
-// state at three points:
-//   - Before the "begin" event, on which the receiver discards its data. The next primary could otherwise
-//     resume with changes only, and the discarded rows would never be sent.
-//   - Before the first row of each table. A snapshot omits changes to tables that it has not started. With an
-//     older offset, the next primary could omit the deletion of a row that the receiver already has.
-//   - Before the "complete" event, which ends the snapshot. Event IDs include the progress of a running
-//     snapshot. If the next primary resumed the snapshot, it would resend changes under other IDs, and the
-//     receiver would take them for new ones.
+// After a failover, the next primary resumes from the progress that was last saved in the cluster state. That
+// progress may normally lag. While a table's existing rows are being sent, however, the callback must save it
+// at three points:
+//   - Before the "begin" event, which makes the receiver discard its data. Otherwise the next primary might
+//     never send the rows that replace that data.
+//   - Before each table's first row. Otherwise the next primary would consider the table unsent and skip its
+//     changes. The receiver could then miss the deletion of a row that it already has.
+//   - Before the "complete" event, which follows the last row. Changes have different IDs while rows are being
+//     sent. If the next primary went back to sending rows, the receiver would not recognize resent changes as
+//     duplicates.
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
@@ -127,8 +127,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
 			err = d.persistOffset(ctx, at)
 			at.begins++
-			// Drop the unsent events. A "begin" event tells the receiver to discard its data, because all rows
-			// are sent again.
+			// The receiver is about to discard its data and get all rows again, so the events still waiting in
+			// the batch are obsolete.
 			batch, size = nil, 0
 		case changelog.Complete:
 			if err = flush(); err == nil {
@@ -158,9 +158,9 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Sending succeeded, so clear the delivery's error. Keep the error, however, if this is a heartbeat
-		// (empty Type) and the next event is withheld because it might reveal excluded values. Each retry
-		// starts with a heartbeat and then fails on that event again.
+		// Sending succeeded, so clear the error shown in the status. A heartbeat, which has no Type, does not
+		// count as success while delivery is paused to protect excluded columns. Every retry starts with a
+		// heartbeat, so the error would otherwise keep disappearing and coming back.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -185,8 +185,9 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// Back off after a failed save. A save can also succeed without storing this offset, for example if the
-		// database was just unregistered. Back off if that happens repeatedly, to avoid a busy loop.
+		// Back off if writing to the cluster state failed. The write can also succeed but leave out this
+		// receiver's progress, for example if the database was just unregistered. Back off if that repeats, to
+		// avoid a busy loop.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}
@@ -225,8 +226,8 @@ func (d *delivery) waitToRetry(ctx context.Context, failed int, err error) {
 	backoff.Wait(ctx, retryDelay(d.sender.cfg.Wait, failed, err))
 }
 
-// retryDelay returns an exponential backoff with jitter. If the receiver requested a longer delay, it
-// returns that instead, up to maxRetryAfter.
+// retryDelay returns how long to wait before the next attempt: an exponential backoff with jitter. If err
+// carries a server's request to wait longer, retryDelay honors it, up to maxRetryAfter.
 func retryDelay(first time.Duration, failed int, err error) time.Duration {
 	wait := min(first<<min(failed, 20), maxBackoff)
 	wait += rand.N(wait/5 + 1) // jitter, so that deliveries do not all retry together

@@ -20,9 +20,9 @@ const ifExists = "-if-exists"
 // options exclude.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion is an exclude-table or exclude-column option whose table or column must exist in the database. A
-// missing table or column suggests that the name is mistyped or was changed by a migration. Rows are then not
-// safe to send, because they may hold the excluded values under another name.
+// exclusion names a table or column that a sink must not receive, and that is expected to exist. If the name is
+// not found, it may be mistyped, or a migration may have changed it. The excluded data could then leak under
+// its real name, so delivery pauses.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -55,12 +55,12 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent returns an error if e suggests that an excluded column was renamed. One sign is a row that lacks
-// the column. The other is a drop of the column's table: if one transaction renames both a table and a column,
-// the change log reports a dropped table and a new one.
+// checkEvent guards against leaking a column that the user has excluded from a sink. It returns an error if e
+// suggests that such a column was renamed. One sign is a row that lacks the column. The other is a drop of the
+// column's table, because renaming both table and column in one transaction appears as a drop and a create.
 //
-// Only exclusions that name a specific table are checked. The result depends only on the event, so it does not
-// matter how far the delivery lags.
+// checkEvent uses only the event, because the database's current schema may be much newer. It ignores
+// exclusions that apply to all tables.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -102,15 +102,19 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 // the state for one call to [Node.Follow].
 type exclusionCheck struct {
 	*delivery
-	// current is true if the last attempt to read the database's schema succeeded. The schema is then read
-	// again only for an event that changes a table or restarts the stream.
+	// current is true if the last attempt to read the database's schema succeeded. The result is then reused
+	// until the next "schema" or "begin" event.
 	current bool
-	hold    error // why rows must not be sent, according to the last schema check; nil if they may be
+	// hold is the error from the last check of the database's schema, or nil. If the sink has required
+	// exclusions, this error blocks its row events.
+	hold error
 }
 
-// check returns an error if sending e might reveal values that the sink's options exclude. If an option
-// excludes a table that does not exist, the name may be wrong, so check rejects row events. Other events still
-// pass, so a database that has no rows yet causes no error.
+// check returns an error if sending e might reveal data that the user has excluded from the sink.
+//
+// For example, an excluded table may not exist. Its name may then be mistyped, and its rows would leak under
+// the real name. In that case check rejects all row events. It accepts other events, so that an empty database
+// whose tables have yet to be created causes no error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -128,9 +132,9 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema compares the sink's options with the database's latest schema. It sets c.hold if the schema
-// cannot be read or lacks the name in a required exclusion. It also warns about selected tables that do not
-// exist.
+// inspectSchema checks that the names which the user has excluded from the sink exist in the database's latest
+// schema. If one is missing, or the schema cannot be read, it stores an error for [exclusionCheck.check] to
+// return. It also warns about selected tables that do not exist.
 func (c *exclusionCheck) inspectSchema() {
 	tables, err := c.sender.cfg.Node.Columns(c.database)
 	if c.current, c.hold = err == nil, nil; err != nil {

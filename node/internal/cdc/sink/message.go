@@ -47,15 +47,16 @@ type keyGenerator struct {
 	receiver, database string
 
 	last string // ID of the previous event
-	// repeated counts the row events that have reused the ID of the previous event. It resets when the ID
-	// changes, and it keeps their deduplication keys distinct.
+	// repeated tells apart consecutive row events that have the same event ID. It counts the repeats, and is
+	// appended to the deduplication key so that each row gets a different key.
 	repeated int
 }
 
-// next returns the deduplication key of e, given the receiver's current offset. The key includes the number of
-// times that existing rows have been sent to the receiver. Otherwise the receiver would drop deliberately
-// resent rows as duplicates. Dots in the key become "~", because a webhook signature uses dots to separate the
-// key from the other signed fields.
+// next returns the key by which a receiver recognizes e as a duplicate.
+//
+// Sometimes a table's rows are sent again on purpose, and the receiver must not drop those. The key therefore
+// includes the number of such resends, which the given offset records. Dots become "~", because webhook
+// signatures use dots as separators.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0
@@ -90,7 +91,8 @@ func Position(id string) walstream.Position {
 
 // eventMeta holds the fields of an event's data that publishers need.
 type eventMeta struct {
-	Time   int64 `json:"ts_ms"` // Commit time in Unix milliseconds. Begin and complete events have none.
+	// Time is the commit time in Unix milliseconds. It is zero for the event types "begin" and "complete".
+	Time   int64 `json:"ts_ms"`
 	Source struct {
 		Table *string `json:"table"`
 		Time  int64   `json:"ts_ms"`

@@ -35,8 +35,8 @@ func (n *natsStream) publish(ctx context.Context, messages []message) error {
 		if !errors.Is(err, stream.ErrMaxMsgSize) {
 			return err
 		}
-		// The stream rejected the event as too large. This client may not be allowed to read the stream's size
-		// limit, so shrink the event by a quarter and retry.
+		// JetStream rejected the event as too large. We may lack permission to query its size limit, so find a
+		// size that fits by trial: shrink the event by a quarter and retry.
 		shorter := debezium.Shorten(messages[0].Data, len(data)*3/4)
 		if len(shorter) >= len(data) {
 			return fmt.Errorf("%w: the event has %d bytes without its long values; raise the stream's max_msg_size, "+

@@ -12,11 +12,12 @@ import (
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// The uppercase parts are the fields id, begins, tag, tagEpoch and selection. The suffix is present if the
-// complete field is true.
+// ID is the last acknowledged event. BEGINS counts how often existing rows were sent. TAG and EPOCH make
+// message IDs unique per receiver. SELECTION lists the receiver's tables and columns. The suffix means that a
+// "complete" event is still due.
 //
-// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they
-// take BEGINS as zero and resume at the same event.
+// Older lsnode versions do not know TAG;EPOCH;SELECTION. If that part is present, they lose the BEGINS count
+// but still resume at the right event.
 type offset struct {
 	// id identifies the last event that the receiver acknowledged. It has two special values: "" if the
 	// receiver has no position yet, and [changelog.Start] if all existing rows must be sent first.
@@ -25,19 +26,20 @@ type offset struct {
 	// individual tables. The count is part of the message IDs, so that resent rows are not dropped as
 	// duplicates.
 	begins int
-	// complete is true while the "complete" event is still to be delivered. That event tells the receiver that
-	// all existing rows have been sent.
+	// complete is true if all existing rows have been sent, but the receiver has not yet acknowledged the
+	// "complete" event that announces this.
 	complete bool
 
-	// tag is a random string that is included in message IDs. It keeps the IDs distinct from those of other
-	// receivers, and from IDs that this receiver got before its offset was deleted. Offsets written by older
-	// lsnode versions have no tag.
+	// tag is a random string that is included in message IDs, so that unrelated messages are not dropped as
+	// duplicates. A receiver gets a new tag whenever it starts without saved progress. Older lsnode versions
+	// wrote no tag.
 	tag string
-	// tagEpoch is the first epoch whose message IDs include the random string in the tag field, or 0 for all
-	// epochs. Events of earlier epochs keep IDs without that string, because an older lsnode version may have
-	// sent them already.
+	// tagEpoch is the epoch from which message IDs include the tag; 0 means that they always do. An older
+	// lsnode version may already have sent the events of earlier epochs without a tag. If those events are
+	// resent, they must have the same IDs as before.
 	tagEpoch uint64
-	// selection records which tables and columns the receiver had selected, encoded by [selection.String].
+	// selection records the sink's table and column options, encoded by [selection.String]. Comparing it with
+	// the current options shows which tables the user has added since.
 	selection string
 }
 
@@ -76,15 +78,16 @@ func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill returns a copy of p that also requests a backfill: the receiver is sent all rows of the given
-// tables again. If the result would be too long to store, it requests all rows of all tables instead.
+// withBackfill returns a copy of p with an added request to resend all rows of the given tables. An offset must
+// fit in maxOffsetLen bytes. If the table names do not fit, the copy requests all tables instead.
 func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Count this resend of rows, because the count is part of the message IDs. If the IDs stayed the same, the
-	// receiver would drop unchanged rows as duplicates. Also discard a pending "complete" event (the end marker
-	// of previously sent rows), because a new one follows the resent rows.
+	// Increment the resend counter, which is part of each message ID. With the old IDs, the receiver would drop
+	// the resent rows as duplicates.
+	//
+	// If a "complete" event from an earlier resend is still due, cancel it. This resend ends with its own.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -98,19 +101,19 @@ type resumeFacts struct {
 	// startAtEnd is true if the receiver was just added for a database that already existed. The receiver then
 	// gets only new changes, unless it has the option from=start.
 	startAtEnd bool
-	// shared is true if this receiver's message IDs could equal those of another receiver of the same database.
-	// That can happen if an older lsnode version saved the other receiver's offset, because those versions do
-	// not make IDs unique per receiver.
+	// shared is true if another receiver of the same database still uses the message IDs of older lsnode
+	// versions. Those IDs are the same for all receivers, so this receiver's IDs could collide with them.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
-	// tag is a fresh random string that makes message IDs unique per receiver. It is used if no offset is
-	// saved, or if the saved offset has no such string and the IDs could collide.
+	// tag is a new random string, for use if the receiver needs one to make its message IDs unique.
 	tag string
 }
 
-// firstOffset returns the offset from which changes are sent to r. It continues from the saved offset, if there
-// is one, and may also request the rows of newly selected tables. Without a saved offset it requests all rows,
-// unless r is new and wants only new changes.
+// firstOffset decides where delivery to r starts. Normally it continues from the saved progress. With the
+// option from=start, r also gets the existing rows of any tables that were selected since.
+//
+// If no progress was saved, r gets all rows. The exception is a newly added receiver that wants only new
+// changes.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
@@ -120,9 +123,9 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// An offset saved by an older lsnode version lacks the random tag that makes message IDs unique per
-	// receiver. Add a tag only if the IDs could collide with another receiver's. Without a tag, the IDs stay
-	// the same if a node with the older version becomes primary and resends events.
+	// Older lsnode versions used the same message IDs for all receivers. Switch to unique IDs only if another
+	// receiver still uses the old ones. Otherwise keep the old IDs: during an upgrade, an older node may become
+	// primary and resend events, and their IDs must match.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

@@ -21,13 +21,14 @@ type selection struct {
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	// required lists the excluded tables and columns that must exist in the database. If one is missing, it may
-	// have been renamed, so delivery pauses to avoid revealing its values. [selection.String] omits this list.
+	// required lists the excluded tables and columns that are expected to exist. If one disappears, it may have
+	// been renamed, and its data would be sent under the new name. Delivery pauses to prevent that.
+	// [selection.String] omits this list.
 	required []exclusion
 }
 
 const (
-	// anyTable is the table name that excludes a column from every table.
+	// anyTable is the wildcard in an option such as exclude-column=*.password, which applies to every table.
 	anyTable = "*"
 	// maxSelectionLen limits the length in bytes of a receiver's encoded table and column options, which are
 	// stored in the cluster state. A longer encoding is replaced by its digest.
@@ -45,9 +46,8 @@ func (s selection) excludes(table, column string) bool {
 	return slices.Contains(s.columns, columnKey(table, column)) || slices.Contains(s.columns, columnKey(anyTable, column))
 }
 
-// String encodes the selected and excluded names, which are saved with the receiver's progress in the cluster
-// state. The result is empty if everything is selected. If the encoding exceeds maxSelectionLen, String returns
-// a digest instead.
+// String encodes a sink's table and column options for storage in the cluster state. The result is empty if
+// everything is selected. If the encoding exceeds maxSelectionLen, String returns a digest instead.
 func (s selection) String() string {
 	sorted := func(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
 	text := url.Values{"t": sorted(s.tables), "x": sorted(s.excluded), "c": sorted(s.columns)}.Encode()
@@ -58,8 +58,9 @@ func (s selection) String() string {
 	return text
 }
 
-// addedSince compares s with an earlier selection, encoded by String. It returns the tables that s newly
-// selects or in which s no longer excludes a column. known is false if those tables cannot be listed.
+// addedSince returns the tables that must be resent because the sink's options have changed. These are newly
+// selected tables, and tables with a column that used to be excluded. The argument holds the earlier options,
+// encoded by String. known is false if the tables cannot be determined.
 func (s selection) addedSince(encoded string) (tables []string, known bool) {
 	if encoded == s.String() {
 		return nil, true
@@ -88,9 +89,9 @@ func (s selection) addedSince(encoded string) (tables []string, known bool) {
 	return slices.Compact(tables), true
 }
 
-// redact returns a copy of an event's data without the excluded columns. To avoid revealing their values,
-// it returns an error if an excluded column is part of the row's key or is renamed to a name that is not
-// excluded.
+// redact returns a copy of an event's data without the excluded columns. It returns an error in two cases where
+// it cannot hide such a column. The column may be part of the row's key. Or the event may rename the column, so
+// that the exclusion no longer matches it.
 func (s selection) redact(e changelog.Event) ([]byte, error) {
 	if len(s.columns) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
 		return slices.Clone(e.Data), nil
