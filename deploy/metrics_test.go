@@ -100,8 +100,8 @@ func TestMetricsAreThere(t *testing.T) {
 	}
 }
 
-// deploycheck lists the metric names in a PromQL expression, and no label names or values.
-// TestMetricsAreThere relies on that list to detect missing metrics.
+// The deploycheck helper program must extract exactly the metric names from a PromQL expression, without label
+// names or values. Another test uses it to check that lsnode exports every metric on the dashboard.
 func TestExpressionsNameMetrics(t *testing.T) {
 	got := strings.Fields(check(t, "rate(lsnode_a_total[1m]) / on (instance) group_left lsnode_b{x=\"lsnode_c\"}\nhistogram_quantile(0.5, lsnode_d_bucket)", "expressions"))
 	if want := []string{"lsnode_a_total", "lsnode_b", "lsnode_d_bucket"}; !slices.Equal(got, want) {

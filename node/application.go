@@ -19,8 +19,9 @@ func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(a
 	return n.deployer.Run(ctx, req, report)
 }
 
-// recordHandover records in the data directory that this node gave up the primary role because it is
-// stopping. After the restart, "lsnode once" uses the record to take the role back. See [once.Reclaimer].
+// recordHandover notes in the data directory that this node gave up the primary role in order to shut down. The
+// node may come back with a new application release whose migration must run on the primary. The note then
+// allows it to take the role back; see [once.Reclaimer].
 func (n *Node) recordHandover() {
 	if err := once.RecordHandover(n.cfg.DataDir, n.cluster.ID(), n.cluster.State().Primary.Epoch); err != nil {
 		n.log.Warn("cannot record the handover; after the restart, lsnode once will not take the primary role back", "error", err)
@@ -31,10 +32,11 @@ func (n *Node) recordHandover() {
 // supervises (--exec).
 type execOnceHost struct{ onceHost }
 
-// Term returns the epoch of this node's term as primary, and a channel that is closed when the term ends. The
-// ok result is false unless this node is primary with writable databases. It is also false while the supervised
-// application awaits the restart that follows a promotion, because that restart would interrupt the "lsnode
-// once" command.
+// Term returns this node's epoch as primary, and a channel that is closed when it stops being primary.
+//
+// The ok result reports whether a run-once task, such as a migration, may start here. The node must be primary
+// with writable databases. If the application is restarted at each promotion, that restart must be over,
+// because it would interrupt the task.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

@@ -40,9 +40,8 @@ func TestArchiveNotMounted(t *testing.T) {
 	k.wantArchived("1 2")
 }
 
-// A newly promoted primary writes nothing to the archive directory if it is empty because its disk is not
-// mounted. The node saw the archive there while it was a follower, so it reports an error instead of starting a
-// new archive.
+// An unmounted archive disk looks like an empty directory, and a new primary must not start a fresh archive
+// there. The node saw the real archive while it was a follower, so it reports an error and writes nothing.
 func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

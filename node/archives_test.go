@@ -132,12 +132,11 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// With two archive destinations, a cluster bootstraps from the one with the newer data. If one is unavailable,
-// it uses the other. Both destinations then record the same minimum epoch for writers. The previous cluster
-// started below that epoch, so it can write to neither.
+// A cluster with two archive destinations is restored from the one with the newer data. If one destination is
+// unavailable, the other is used. Afterward, both destinations must record the same minimum epoch, which locks
+// out writers from the old cluster.
 //
-// The bootstrap fails if the only readable destination is empty, or if a destination belongs to another
-// cluster.
+// The restore fails if the only readable destination is empty, or if a destination belongs to another cluster.
 func TestBootstrapFromDestinations(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -122,8 +122,8 @@ func (k *testArchive) wantPrimary(cfg Config, name, path, rows string) *testNode
 }
 
 // A node that has only the archive and the token restores the cluster. The restored cluster has the same ID and
-// uses higher epochs. Its databases are at the configured paths, and their transaction IDs continue where the
-// archive ends.
+// uses higher epochs. Transaction IDs continue where the archive ends. A database with a configured path is
+// restored there, and any other goes to the default location.
 func TestBootstrapFromArchive(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

@@ -56,7 +56,8 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	n.databases.Reclaim()
 	var mu sync.Mutex
 	starts, lost := map[string]state.Position{}, 0
-	// group.Wait cancels the derived context, so the log sync at the end must use ctx.
+	// The errgroup's context gets its own name because group.Wait cancels it, and ctx is still needed
+	// afterward.
 	group, advancing := errgroup.WithContext(ctx)
 	group.SetLimit(advanceConcurrency)
 	for name, target := range targets {
@@ -102,23 +103,23 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	soleVoter := n.cluster.SoleVoter()
 	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
 		// This node is the only voter, so no other node can have been primary. Anything that the application
-		// wrote while lsnode was down is therefore valid: it is appended to the log, and the file stays
-		// writable. A missing file is not an error here.
+		// wrote while lsnode was down is therefore valid. Just open the file, if it exists, and leave it
+		// writable. Its new commits are appended to the log.
 		//
-		// The first term after "lsnode recover" does not take this shortcut, because this node may have been a
-		// follower until the recovery.
+		// The first primary after "lsnode recover" cannot trust its file in this way, because it may have been
+		// a follower until the recovery.
 		return d.OpenIfExists(ctx)
 	}
-	// If the log is already at the target position, the file may hold newer data that was never logged. When
-	// that data cannot be verified, SettleCandidate may still keep it as a last resort, if no other reachable
-	// node has a replica. The noOtherReplica callback checks for that case.
+	// The database file may hold commits that never reached the log, and it is not always possible to verify
+	// them. Keeping unverified data is a last resort, for when no other reachable node has a replica. It is an
+	// option only if the log is already at the target position.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
 	}
 	repair, err := d.SettleCandidate(ctx, line, catalog.FenceWait, noOtherReplica)
 	if errors.Is(err, dbfile.ErrAbsent) && soleVoter {
-		return nil // the only voter becomes primary even if the file is missing
+		return nil // the only voter becomes primary even if its database file is missing
 	}
 	if errors.Is(err, dbfile.ErrAbsent) {
 		repair, err = true, nil
@@ -143,9 +144,11 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 // errBeyondRepair is the error of fetchTarget when it has no node to fetch or repair a database from.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
-// fetchTarget fetches the transactions that a database lacks. It tries the sources in target.From in order
-// until one succeeds. If repair is set, it first repairs the database file with data from the source. If the
-// source is this node, the repair uses the local transaction log.
+// fetchTarget fetches the transactions that a database needs to reach the target position. The target lists the
+// voters that have those transactions, and fetchTarget tries each in turn until one succeeds.
+//
+// If repair is set, fetchTarget first repairs the database file. The list can include this node, in which case
+// the data for the repair comes from the local transaction log.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair bool) error {
 	err := errBeyondRepair
@@ -155,8 +158,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// A RemoteError means that the source node is alive but refused the request. Unless that node was
-			// merely busy, return a SourceError, so that it can become the candidate for primary instead.
+			// The other node has the commits and is alive, but refuses to send them. Unless it is merely busy,
+			// return a SourceError. The cluster then tries to make that node primary instead of this one.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -195,9 +198,9 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// With at most two voting hosts, a membership change may leave this node as the sole voter. After a
-		// restart, a sole voter trusts its database files over its log, so the files must be on disk. MayBeSole
-		// flushes them.
+		// If at most two hosts vote, a membership change can leave this node as the only voter. An only voter
+		// trusts its database files after a restart, even over its log. So in such a small cluster, this node
+		// counts as caught up only after it has flushed those files to disk.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)

@@ -21,8 +21,8 @@ var displacements = []struct {
 	{"removed", func(t *testing.T, path, _ string) bool { removeDatabase(t, path); return false }},
 	{"made anew", func(t *testing.T, path, _ string) bool {
 		removeDatabase(t, path)
-		// If lsnode has already restored the deleted database, these statements fail. The test accepts that
-		// outcome and then expects no replacement file.
+		// Try to create a new database at the same path. This races with lsnode, which restores the deleted
+		// file. If lsnode wins, the statements fail and the function returns false.
 		return dbtest.TrySQLite(path, "CREATE TABLE t(a); INSERT INTO t VALUES(900)") == ""
 	}},
 	{"moved over", func(t *testing.T, path, other string) bool { dbtest.Must(t, os.Rename(other, path)); return true }},
@@ -105,9 +105,9 @@ with open(sys.argv[1], 'r+b') as f:
     f.seek(at)
     f.write(sys.argv[3].encode())`
 
-// If a page of the primary's file is changed outside SQLite, the node detects it without a periodic audit,
-// even if readers still get the page from the WAL. The node gives up the primary role, and every node ends
-// up with the correct page.
+// pageChanged corrupts a page in the primary's database file, bypassing SQLite. The node must notice this
+// promptly and give up the primary role, and every node must end up with the correct page. In one case, an
+// intact copy of the page in the WAL hides the damage from readers.
 func pageChanged(t *testing.T, w *trio) {
 	const read, copied = "BEGIN; SELECT count(*) FROM d;", "; PRAGMA wal_checkpoint(TRUNCATE)"
 	dbtest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")
@@ -124,7 +124,8 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			// This second reader keeps checkpoints from copying commits that are newer than the UPDATE above.
+			// Start a read transaction right after the update. While it is open, a checkpoint can copy the
+			// update to the database file, but no later commit.
 			two.Run(read)
 			one.Run("COMMIT;")
 			one.Insert(0)

@@ -23,21 +23,25 @@
 //   - The transaction log (DATA-DIR/log) defines the node's position in each database.
 //   - A follower logs a transaction before applying it, so a replica's WAL is never ahead of the log. On the
 //     primary, the application's file may hold commits that have not been copied to the log yet.
-//   - The table of page checksums and the applied position (DATA-DIR/state/NAME) lag behind the log and catch
-//     up when the database is opened.
-//   - A record next to the applied position states whether applications may have written to the file. It is set
-//     before they can write, and cleared after the file and the log agree.
+//   - For each database, the node stores page checksums and the last applied position in DATA-DIR/state/NAME.
+//     They may lag behind the log, and catch up when the database is opened.
+//   - The node also stores a flag that says whether applications may have written to the database file. It sets
+//     the flag before they can write, and clears it once the file and the log agree.
 //
 // If this node has commits that the cluster lacks, a plain copy of the database is saved under
 // DATA-DIR/quarantine before the database is repaired.
 //
 // # Bootstrap and rollback
 //
-// A cluster starts either empty or from its archive. In the second case the node first establishes who owns the
-// archive (package owner). It then restores the databases as fenced replicas, and starts the log from them.
-// Only then does it create the cluster, with epochs far above all known ones. A database counts as restored
-// once it is in the log, so an interrupted bootstrap resumes. A joining node can seed its replicas from the
-// archive in the same way.
+// A cluster starts either empty or from its archive. To start from the archive, the node:
+//
+//   - checks which cluster owns the archive (package owner)
+//   - restores each database as a read-only file
+//   - records the restored position as the start of that database's transaction log
+//   - creates the cluster last, with epochs far above all known ones
+//
+// A database counts as restored once it is in the log, so an interrupted bootstrap can resume. A joining node
+// can fill its replicas from the archive in the same way.
 //
 // A rollback first archives the current state, then writes the earlier content on top of it as one transaction
 // in the WAL.

@@ -32,12 +32,13 @@ const workerArgument = "lsnode-sql"
 // ErrStopped means that the node has stopped.
 var ErrStopped = errors.New("the node has stopped")
 
-// Guard is the entry point of the two helper processes of a node started by [Start]. One is the guard, a
-// watchdog that makes the databases read-only if the node dies or hangs. The other runs clients' SQL. In a
-// helper process, Guard runs the helper and never returns. In any other process it returns immediately.
+// Guard must be called at the beginning of main by every program that calls [Start].
 //
-// Every program that calls Start must call Guard at the beginning of main, because any code that runs before
-// Guard also runs in the helper processes.
+// A node runs the program's own binary again for two helper processes. One is a watchdog that makes the
+// databases read-only if the node dies or hangs. The other executes clients' SQL. In those processes, this
+// function does the helper's work and never returns. In any other process, it returns immediately.
+//
+// Any code that runs before this call also runs in the helper processes.
 func Guard() {
 	if len(os.Args) == 2 && os.Args[1] == workerArgument {
 		if err := engine.Main(); err != nil {

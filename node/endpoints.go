@@ -151,8 +151,9 @@ func (h *httpEndpoints) listenAnyPort() (err error) {
 	return err
 }
 
-// address returns the configured HTTP address. If its port is 0, address substitutes the port of the listener
-// that was opened early, but only until serving starts.
+// address returns the HTTP address to advertise. If the configured port is 0, it fills in the port that the
+// kernel chose. Call it before the HTTP server starts: the server takes over the listener, and address can then
+// no longer look up the port.
 func (h *httpEndpoints) address() string {
 	if h.anyPort == nil {
 		return h.Config.HTTP

@@ -11,12 +11,15 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum and
-// returns a bookmark. The last argument is a timestamp taken before the caller's commit.
+// Confirm implements [extension.Node]. It waits until the database's commits are durable on a quorum, and
+// returns a bookmark that identifies the last of them. The last argument is a timestamp taken before the
+// caller's commit.
 //
-// Confirm fails if the database has been read-only since that time, because a failover may have lost the
-// commit. The exception is a switchover that left every commit on a quorum. Confirm then succeeds, unless this
-// node has become primary again.
+// If the database was made read-only at any point after that timestamp, a failover may have lost the commit, so
+// Confirm fails.
+//
+// A switchover can prove that every commit is on a quorum. After such a switchover, Confirm succeeds until this
+// node becomes primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

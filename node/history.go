@@ -83,7 +83,9 @@ const reportTimeout = 5 * time.Second
 func (n *Node) History(context.Context) api.History {
 	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
 	for _, f := range s.Failovers {
-		f.WasName = cmp.Or(f.WasName, s.NameOf(f.Was)) // the old primary may have been removed before the failover
+		// The record lacks the old primary's name if that node had already been removed from the cluster. Try
+		// to look the name up by its ID.
+		f.WasName = cmp.Or(f.WasName, s.NameOf(f.Was))
 		h.Failovers = append(h.Failovers, status.Failover(f))
 	}
 	for _, c := range s.TimingChanges {

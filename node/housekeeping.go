@@ -36,9 +36,9 @@ func (n *Node) housekeeping(ctx context.Context) error {
 				d.RefreshStats()
 			}
 		}
-		// After a failed fsync, the transaction log cannot know what is on disk until it is reopened, so the
-		// node must restart. A restart would fail while the disk is still failing. The node therefore stays up
-		// to report the problem, and exits once the disk works again.
+		// After a failed fsync, the transaction log is unusable until the node restarts. Restarting is
+		// pointless while the disk is still failing, so keep running and reporting the problem. Exit only once
+		// a probe shows that the disk works again.
 		if err := n.shared.TXLog.Sync(ctx); errors.Is(err, txlog.ErrFailed) && n.disks.Probe() == nil {
 			return fmt.Errorf("stopping: %w; restart the node once the disk is repaired", err)
 		}

@@ -84,9 +84,9 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 // existing transaction log. If applications changed the file in the meantime, their changes count as new
 // commits.
 //
-// reregister passes epoch 0 to AddDatabase on purpose. The current epoch would record that the database's
-// history starts now. The existing replicas are from earlier epochs, so the next primary would treat them as
-// diverged.
+// It passes epoch 0 to AddDatabase, which then only registers the name. Passing the current epoch would declare
+// that the database starts empty in this epoch. That would invalidate the earlier commits, and with them the
+// existing replicas.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

@@ -44,8 +44,8 @@ type Node struct {
 	shared     *dbfile.Shared
 
 	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
-	// reclaimed is true once "lsnode once" has tried to take back the primary role that this node handed over
-	// at its last shutdown. It prevents a second attempt.
+	// reclaimed is true once this node has asked for the primary role back after a restart. It does that to run
+	// the migration of a newly deployed release, and it asks only once.
 	reclaimed     atomic.Bool
 	promoteFailed chan struct{} // signaled when the promote hook has failed
 

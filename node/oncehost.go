@@ -78,8 +78,8 @@ func (h onceHost) Databases() []string {
 	return slices.DeleteFunc(h.databases.Names(), func(db string) bool { return h.refusalReason(db) != "" })
 }
 
-// refusalReason returns why a database is not replicated. It returns "" if the database is replicated, will
-// be, or is unknown.
+// refusalReason returns the error message that explains why a database is excluded from replication. It returns
+// "" if the database is not excluded, or if this node does not know the database.
 func (h onceHost) refusalReason(db string) string {
 	d := h.databases.Known(db)
 	if d == nil {
@@ -91,8 +91,8 @@ func (h onceHost) refusalReason(db string) string {
 	return ""
 }
 
-// SyncBookmark waits until a database's commits are durable on a quorum and returns a bookmark, a string that
-// identifies the last commit. For a newly created database it first waits for replication to start.
+// SyncBookmark waits until a database's commits are durable on a quorum, and returns a string that identifies
+// the last commit. For a newly created database, it first waits for replication to start.
 //
 // It returns an error that wraps [api.ErrRefused] if the database's file cannot be replicated. It returns "" if
 // the database is unknown, or its file is missing or empty.

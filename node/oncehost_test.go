@@ -64,7 +64,8 @@ func TestOnceForManyTenants(t *testing.T) {
 		_, err := at(first).EndOnce(t.Context(), api.OnceEnd{ID: ask.ID, Attempt: step.Attempt}, dbtest.Soon)
 		return err
 	})
-	if !errors.Is(err, io.EOF) { // Once ends with io.EOF after EndOnce has reported the command's result.
+	// The server closes the response stream after the callback reports its result, so io.EOF is expected.
+	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
 	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {

@@ -178,12 +178,11 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated resumes replication when an application reuses the name of an unregistered database. That
-// happens when the old file is deleted and a new one appears in the watched database directory. If another node
-// may still have the old replica, registerRecreated only logs a warning.
+// registerRecreated starts replicating a new database file that reuses the name of a database that was removed
+// from the cluster. It watches for the old file to disappear and a new one to appear. If another node may still
+// have a replica of the old database, it only logs a warning.
 //
-// The vacant map holds the unregistered databases whose file was seen to be missing since this node became
-// primary.
+// Between calls, the vacant map remembers the names whose file has disappeared.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	for _, name := range n.cluster.State().Unregistered {
 		if n.registry.Vacant(name) {
@@ -195,8 +194,9 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// Skip a file that "lsnode release" made writable. Such a file is the old database, moved away and back
-		// again, and not a new database.
+		// A file has reappeared under the old name, but someone may just have moved the old database away and
+		// back. "lsnode release" marks the files that it makes writable, so a file with that mark is not new.
+		// Skip it.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -212,7 +212,7 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	}
 }
 
-// errOldReplicas explains why a recreated file is not registered automatically.
+// errOldReplicas is the reason for not replicating a new file that reuses the name of a removed database.
 var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
 // endTerm makes all databases read-only at the end of this node's term as primary. It does nothing if this node

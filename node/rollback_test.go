@@ -95,7 +95,9 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	close(stop)
 	<-stopped
 	undo()
-	commits.Add(2) // unblock any Put in progress
+	// The test's slow store holds each upload until this counter has risen by two. The writer has stopped, so
+	// raise the counter by hand to let a pending upload finish.
+	commits.Add(2)
 	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)
 	dbtest.Must(t, err)

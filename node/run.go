@@ -42,17 +42,18 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Run runs a node until ctx is done. It resumes from the data directory, bootstraps a new cluster, or joins
-// the cluster of its peers.
+// Run runs a node until ctx is done. It resumes from the data directory, bootstraps a new cluster, or joins the
+// cluster of its peers.
 //
 // On shutdown a primary first tries to hand its role to another node so that no commit is lost. The databases
-// are left read-only, unless this node is the only voter. Run returns an error if a database could not be
-// made read-only, or if the last commits may not have reached a quorum or the archive.
+// are left read-only, unless this node is the only voter. Run returns an error if a database could not be made
+// read-only, or if the last commits may not have reached a quorum or the archive.
 //
 // Run returns nil after a clean shutdown, and after this node has left or been removed from the cluster.
 //
-// The error wraps a [*child.Ended] if the application ([Config.Exec]) exits with a non-zero status when the
-// node stops it. Without Config.ExecSupervise, the same holds if the application exits on its own.
+// The node can run an application as a child process; see [Config.Exec]. If the application exits with a
+// non-zero status during shutdown, the error wraps a [*child.Ended]. By default, a crash of the application
+// stops the node with the same kind of error. Config.ExecSupervise restarts the application instead.
 //
 // One process may run several nodes, but they must not share a data directory or a database file.
 func Run(ctx context.Context, cfg Config) error {
@@ -166,8 +167,8 @@ func open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.registry, err = catalog.Open(cfg); err != nil {
 		return nil, err
 	}
-	// Scan the watched database directory before any database is opened, so that a renamed file is not expected
-	// at its old path.
+	// A database file may have been renamed while the node was down. Scan the database directory before opening
+	// any database, to learn the current paths.
 	if err := n.registry.Scan(); err != nil {
 		return nil, err
 	}
@@ -268,8 +269,8 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 	if err := n.databases.CountQuarantined(); err != nil {
 		return err
 	}
-	// Before it restarted, this node may have promised a candidate for primary to reject data from lower
-	// epochs. Keep that promise.
+	// During an election, this node promises to reject data from older epochs. The promise must survive a
+	// restart, so restore it here.
 	n.shared.Gate.Promise(walstream.Epoch(n.cluster.Promised()))
 	return n.registerHandlers()
 }
@@ -420,8 +421,8 @@ func (n *Node) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), catalog.FenceWait)
 	defer cancel()
 	fence := n.stopStarted.Load() != nil && !n.cluster.SoleVoter()
-	// Cancel any comparison of database files that another node has requested, because closing the cluster
-	// waits for such requests to finish.
+	// Another node may have asked this one to read its database files, to see whether the hosts start with the
+	// same data. Cancel that work first, because closing the cluster waits for it.
 	n.initial.Close()
 	if n.cluster != nil {
 		errs = append(errs, n.cluster.Close())

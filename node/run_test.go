@@ -149,7 +149,9 @@ func TestMetricsAreCounted(t *testing.T) {
 		app.Insert(row)
 	}
 	n2.waitFor("rows", func() bool { return n2.metric(`lsnode_database_txid{database="app"}`) == 21 })
-	for _, n := range []*testNode{n1, n2} { // The follower n2 rejects the request, so only n1 counts a sync.
+	// Send a sync request to both nodes. The follower n2 rejects it, so only the primary's sync metric
+	// increases.
+	for _, n := range []*testNode{n1, n2} {
 		response, err := http.Post(n.url+"/v1/databases/app/sync?timeout=5s", "", nil)
 		dbtest.Must(t, err)
 		dbtest.Must(t, response.Body.Close())

@@ -95,9 +95,9 @@ func (n *Node) handOverBeforeStop() error {
 	return nil
 }
 
-// handOverToAny tries to make any other node primary. It retries, because the node chosen first may be
-// stopping as well. It gives up after stepDownBudget, or after the shorter unreachableTimeout if no other
-// voter responds. It also stops when this node is no longer primary.
+// handOverToAny tries to hand the primary role to any other node before a shutdown. It retries, because the
+// chosen node may be shutting down too. The retries end after a timeout, or when this node is no longer
+// primary. The timeout is shorter if no other voter responds.
 func (n *Node) handOverToAny() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepDownBudget)
 	defer cancel()

@@ -72,8 +72,8 @@ func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []s
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		// Without a witness, every voter stores data. If too few of them are reachable, the primary soon loses
-		// its lease, so no error is needed here.
+		// Every voter stores data, so there is nothing to check. If too few voters are reachable to store a
+		// commit, the primary soon loses its lease anyway.
 		return nil
 	}
 	var unreachable []string

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// LivedThrough is true if the cluster has had a primary since a given time, apart from short failovers. It is
-// false if the cluster had a long outage, or if the records cannot prove otherwise.
+// LivedThrough reports whether the cluster has had a primary continuously since a given time. A short failover
+// does not count as an interruption, but a long outage does. The result is also false if the failover history
+// does not reach back far enough.
 func TestLivedThrough(t *testing.T) {
 	at := func(minutes float64) time.Time {
 		return time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC).Add(time.Duration(minutes * float64(time.Minute)))

@@ -35,8 +35,9 @@ func TestDroppedBy(t *testing.T) {
 	}
 }
 
-// HasJoined is true only for members that joined at or after the given time. It is false if a member shares its
-// name with a node that "lsnode recover" removed, because the removed node may still be running.
+// HasJoined checks that named nodes have joined the cluster since a cutoff time. A member that joined earlier
+// does not count. Neither does a member with the same name as a node that "lsnode recover" removed, because two
+// nodes of that name may be running.
 func TestHasJoined(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	s := New()

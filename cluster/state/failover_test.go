@@ -11,7 +11,8 @@ var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 
 func TestFailoverRecord(t *testing.T) {
 	record := Failover{
-		// Apply overrides the wrong Node and Epoch given here.
+		// Node and Epoch are deliberately wrong here. Applying the promotion must replace them with the real
+		// values.
 		Cause: CauseLost, Contact: noon, Stopped: noon, Elected: noon.Add(time.Second), Node: "somebody", Epoch: 99,
 		Quarantined: []Quarantined{{ID: "made up"}},
 	}
@@ -24,7 +25,8 @@ func TestFailoverRecord(t *testing.T) {
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
 		// A second report of the same quarantined commits is ignored.
 		Command{Quarantined: &Quarantined{ID: "q1", Node: "id-n1", Database: "app", Epoch: 1, Commits: 3}},
-		// This report of lost commits is ignored, because no failover has ended their epoch (2).
+		// A report of lost commits is attached to the failover that ended their epoch. Epoch 2 has not ended,
+		// so this report is ignored.
 		Command{Quarantined: &Quarantined{ID: "q2", Node: "id-n1", Database: "app", Epoch: 2, Commits: 3}},
 	)
 	want := []Failover{

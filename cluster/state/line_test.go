@@ -50,14 +50,15 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// Dropping epochs 1 and 2 from the history does not change the result of Segments. Epoch 4's start position
-	// still shows where epoch 1 ended.
+	// Trimming the two oldest epochs from the history must not change the result. The entry for epoch 4
+	// remains, and it records that its primary took over from epoch 1 at TXID 10.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// If a new primary restarts the database as empty, Segments returns only that primary's epoch.
+	// The primary of epoch 8 replaces the database with an empty one, so no commits from earlier epochs
+	// survive.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -134,13 +135,14 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// The newest primary's commits are valid even before the history records its start position for the database.
-// For an older primary without a start position, commits count as diverged.
+// A primary records in the cluster's history the position at which it takes over a database. If the newest
+// primary has no such record yet, its commits are valid anyway. If an older primary has none, its commits are
+// invalid.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
-		{pos(8, 1), pos(8, 2)},    // a log that epoch 8 started from scratch
-		{pos(4, 25), pos(7, 200)}, // a log that still ends in epoch 7
+		{pos(8, 1), pos(8, 2)},    // a log whose first commit is from epoch 8
+		{pos(4, 25), pos(7, 200)}, // a log with no commits from epoch 8 yet
 	} {
 		last := log[len(log)-1]
 		if got := line.Cut("app", last, logOf(log...)); got != last || !line.OnLine("app", last) {
@@ -155,8 +157,8 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// Cut keeps a valid position and discards only diverged ones. The test checks every log of three ascending
-// positions from a sample set, using OnLine to decide which positions are valid.
+// Cut decides where to truncate a log after a failover. It must neither remove a valid commit nor leave an
+// invalid one at the end of the log. The test tries many logs of three commits each.
 func TestCutIsOnLine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -59,7 +59,8 @@ func TestOlderSnapshot(t *testing.T) {
 	}
 }
 
-// An unregistered database stays unregistered, across a snapshot, until it is added again.
+// A database that was removed from the cluster stays marked as removed until it is added again. The mark
+// survives saving and loading a Raft snapshot.
 func TestUnregistered(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{RemoveDatabase: &RemoveDatabase{Name: "app"}})
 	if len(s.Databases) != 0 || !s.IsUnregistered("app") || s.IsUnregistered("other") {

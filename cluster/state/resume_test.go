@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// Positions from earlier epochs stay valid when a primary records a database's start position late. Here the
-// promotion for epoch 2 records no start position, and a ResumeDatabase command supplies it afterwards. A
-// position in epoch 1 has diverged only if it is past that start position, or has another checksum there.
+// A primary can report where it took over a database after its promotion, with a ResumeDatabase command. The
+// commits up to that position must stay valid. Here the primary of epoch 2 takes over at TXID 5 of epoch 1, so
+// TXIDs 4 and 5 of that epoch survive, but TXID 6 does not.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {
 		return Command{ResumeDatabase: &ResumeDatabase{Name: "app", Epoch: epoch, From: from}}

@@ -14,9 +14,9 @@ var ErrRotating = errors.New("the cluster token is being rotated")
 // maxSealedToken limits the size of an encrypted token.
 const maxSealedToken = 1024
 
-// RotationPhase is a phase of a token rotation. A phase ends when every member has confirmed it, except members
-// that the rotation skips ([LeaveBehind]). The second and third phases also wait until the primary has updated
-// the archive.
+// RotationPhase is one of the three steps in which a cluster replaces its token. A phase ends once all members
+// have confirmed it, except those that [LeaveBehind] skips. Some phases also wait for the primary to update the
+// ownership record in the archive; see [Rotation.WaitsForArchive].
 type RotationPhase string
 
 // The phases of a token rotation, in order.
@@ -48,9 +48,8 @@ type Rotation struct {
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed the current phase of the token
-	// rotation. Archived is true once the primary has updated the archive for that phase; see
-	// [Rotation.WaitsForArchive].
+	// Confirmed lists the IDs of the members that have durably completed the step of the token rotation that
+	// Phase names. Archived is true once the primary has done the same step for the archive.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -82,7 +81,7 @@ type ConfirmRotation struct {
 // finished, an operator must give them the new token.
 type LeaveBehind struct {
 	To    string   `json:"to"`
-	Nodes []string `json:"nodes"` // IDs of the members to skip
+	Nodes []string `json:"nodes"` // IDs of the members that the token rotation stops waiting for
 }
 
 // CancelRotation aborts a token rotation. It is allowed only in the first phase ([RotationAccept]), before any
@@ -114,9 +113,9 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether the current phase of the token rotation still waits for the primary to update
-// the archive. The archive identifies the cluster that owns it by a value derived from the token, so that value
-// must change too. If there is no archive, the primary confirms without an update.
+// WaitsForArchive reports whether the token rotation is waiting for the primary to update the archive. The
+// archive identifies the cluster that owns it by a value derived from the token, so a new token requires a new
+// value. In a cluster without an archive, the primary simply reports the update as done.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -153,8 +152,8 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		// If the rotation was skipping this node, the confirmation shows that the node has returned. Wait for
-		// it again in later phases.
+		// A token rotation can be told to skip an unreachable node. This node has just responded, so take it
+		// off the list of skipped nodes and wait for it from now on.
 		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
@@ -224,12 +223,14 @@ func (s *State) advanceRotation() {
 	s.setTokens(Tokens{KeyID: r.From, Rotation: &next})
 }
 
-// recoverRotation adjusts a token rotation when "lsnode recover" removes all other members after a loss of
-// quorum. A rotation in its first phase is canceled. Removed nodes may have reached the second phase and use
-// the new token, but in that phase they still accept the old one. A rotation in a later phase continues,
-// because this node has the new token by then.
+// recoverRotation adjusts an unfinished change of the cluster token when "lsnode recover" removes all other
+// members.
 //
-// It also raises [Tokens.Serial], the version number of the token state, by a large step. Otherwise the removed
+// If this node has not switched to the new token yet, the change is canceled. A removed node may be one step
+// ahead and use the new token, but at that step it still accepts the old one. If this node has already
+// switched, the change continues.
+//
+// recoverRotation also raises the version number of the token state by a large step. Otherwise, the removed
 // nodes could ignore this state as outdated when they rejoin.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {

@@ -133,9 +133,11 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// Recovery from a lost quorum cancels a rotation of the cluster token in its first phase, and continues one in
-// a later phase. The rotation's step counter (Tokens.Serial) jumps far ahead, so that dropped nodes do not
-// ignore the recovered state as outdated.
+// Recovery from a lost quorum cancels a rotation of the cluster token if this node has not switched to the new
+// token yet. Otherwise the rotation continues.
+//
+// Recovery also raises the version number of the token state by a large step. Without that, a returning node
+// could have a higher number and ignore the recovered state.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// Limits on sink cursors, which record how far each consumer of row changes has received them. MaxSent limits
-// the number of cursors, and MaxSentPlace the length of each in bytes.
+// Limits on cursors. A cursor records the last row change that a consumer has accepted from one database.
+// MaxSent is the maximum number of cursors, and MaxSentPlace is the maximum length of a cursor in bytes.
 const (
 	MaxSent      = 10_000
 	MaxSentPlace = 1024
@@ -25,8 +25,8 @@ type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers lists the names of all configured sinks (consumers of row changes). If the state would exceed
-	// MaxSent cursors, it drops the cursors of sinks that are not listed here.
+	// Receivers lists the names of all configured consumers of row changes. When the cluster runs out of room
+	// for delivery positions, it forgets the positions of consumers that are not in this list.
 	Receivers []string `json:"receivers"`
 }
 
@@ -67,8 +67,8 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds the given names to s.Sinks, the known consumers of row changes. If that list already has
-// more than MaxSent entries, recordSinks empties it first.
+// recordSinks adds names to the list of known consumers of row changes. To keep the list from growing forever,
+// it discards the old names once there are more than MaxSent.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -79,12 +79,11 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the named sink, a consumer of row changes, is new: the state has neither its name
-// nor a delivery position for it.
+// IsNewSink reports whether the cluster has never seen the named consumer of row changes.
 //
-// A cluster that was recreated from its archive has lost that information, so there the result is always false.
-// Recreating a cluster raises its epoch to at least epochStep ([Beyond]). IsNewSink therefore returns false
-// whenever the retained history starts at such an epoch.
+// A cluster that was recreated from its archive has forgotten its consumers, so it treats none as new. Such a
+// cluster starts with a very high epoch. IsNewSink therefore returns false whenever the oldest epoch in the
+// history is at least epochStep.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false

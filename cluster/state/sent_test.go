@@ -67,9 +67,9 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// A sink (a consumer of row changes) that has run before does not count as new, even after its stored read
-// positions are deleted. No sink counts as new in a cluster that was recreated from its archive, because the
-// positions were lost then.
+// A consumer of row changes that has run before does not count as new, even after its delivery positions are
+// deleted. A cluster that was recreated from its archive cannot know which consumers ran before, so it treats
+// none as new.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

@@ -9,10 +9,12 @@ import (
 	"time"
 )
 
-// Format versions of the Raft snapshot. [State.Encode] normally writes version 1. It writes a higher version if
-// the state contains data that an older binary must not silently drop, so that such a binary rejects the
-// snapshot. That data is run-once tasks (they would run again), delivery positions of row changes (consumers
-// would miss changes), and changes of the lease timing. [Decode] rejects snapshots newer than versionTiming.
+// Format versions of the Raft snapshot. An older binary silently drops fields that it does not know, but
+// rejects a version that it does not know. [State.Encode] therefore writes a version above 1 only if the state
+// has data that must not be dropped:
+//   - version 2: records of run-once tasks, without which the tasks would run again
+//   - version 3: delivery positions of row changes, without which consumers would miss changes
+//   - version 4: changes of the lease duration
 const (
 	Version       = 1
 	versionTasks  = 2
@@ -35,7 +37,9 @@ type State struct {
 	// when a node proposes them again with [AddDatabase].
 	Files map[string]string `json:"files,omitempty"`
 
-	Epoch uint64 `json:"epoch"` // the epoch counter: the highest epoch that was assigned to a candidate or skipped
+	// Epoch is the counter from which candidates for primary get their epochs. Each new candidate gets a higher
+	// value. The counter can jump ahead, for example in a recovery from quorum loss.
+	Epoch uint64 `json:"epoch"`
 	// Candidate is the ID of the node that was last allocated an epoch. It is cleared when that node is
 	// promoted or removed, and by a recovery from quorum loss.
 	Candidate string  `json:"candidate,omitempty"`
@@ -50,7 +54,8 @@ type State struct {
 	// recoveries have removed, by ID, until they rejoin.
 	Recovered uint64          `json:"recovered,omitempty"`
 	Dropped   map[string]Node `json:"dropped,omitempty"`
-	// RecoveredAt is the time of the last recovery. States written by older versions lack it.
+	// RecoveredAt is when the cluster was last recovered from a loss of quorum. Older binaries do not record
+	// this time.
 	RecoveredAt time.Time `json:"recoveredAt,omitzero"`
 
 	// Paused is non-nil while automatic failover is paused.
@@ -95,10 +100,11 @@ type Node struct {
 	// NoPromote marks a node that declines to become primary. Older binaries omit this field when they encode
 	// the state, so it can be missing until the node registers itself again.
 	NoPromote bool `json:"noPromote,omitempty"`
-	// Witness marks a node that votes but stores no databases and is never primary. Older binaries omit this
-	// field when they encode the state, so it can be missing until the node registers itself again. No commit
-	// is at risk if a primary mistakes a witness for a replica. A witness never acknowledges data, so it never
-	// counts toward a commit's quorum.
+	// Witness marks a node that votes but stores no databases and is never primary.
+	//
+	// The flag can be wrongly false, because older binaries drop it from their Raft snapshots. The witness sets
+	// it again when it next registers. Commits stay safe in the meantime: a witness never acknowledges data, so
+	// it never counts toward a commit's quorum.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }
@@ -113,7 +119,8 @@ type Primary struct {
 // New returns the state before the first command.
 func New() *State { return &State{Version: Version} }
 
-// Line returns the timeline defined by the history.
+// Line returns the cluster's timeline: its successive primaries, and the position at which each took over each
+// database.
 func (s *State) Line() Line { return Line{Terms: s.History} }
 
 // Named looks up a node by name.

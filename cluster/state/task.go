@@ -11,8 +11,9 @@ import (
 // another running task. It is also returned for an attempt number that is not the next one.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
-// Limits that keep tasks a small part of the state. MaxTasks limits the number of retained tasks plus the
-// number of databases that they list. Running tasks are never dropped.
+// Limits on the records of run-once tasks, such as schema migrations, that keep the cluster state small. Each
+// record counts as 1 toward MaxTasks, plus 1 for each database that it lists. Beyond MaxTasks, the oldest
+// records are dropped, except those of running tasks.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
@@ -59,8 +60,9 @@ type BeginTask struct {
 	Task Task `json:"task"`
 }
 
-// EndTask is the command that records the outcome of an attempt at a run-once task, unless the attempt already
-// has one. TaskDone is accepted only while the attempt's epoch is still current.
+// EndTask is the Raft command that records how an attempt at a run-once task ended. Only the first outcome of
+// an attempt counts. A report of success is rejected if the primary's epoch has changed since the attempt
+// started.
 type EndTask struct {
 	ID      string            `json:"id"`
 	Attempt uint64            `json:"attempt"`
@@ -88,9 +90,8 @@ func (s *State) TaskRuns(t Task) bool {
 	return t.ID != "" && t.End == "" && t.Epoch == s.Primary.Epoch
 }
 
-// TaskRival returns a running task that conflicts with the task named by id, because both use one of the given
-// databases. A task that lists no databases conflicts with every other task. Likewise, an empty databases
-// argument matches any other running task.
+// TaskRival returns a running task that would conflict with starting the task with the given ID on the given
+// databases. Two tasks conflict if they share a database, or if either of them lists no databases.
 func (s *State) TaskRival(id string, databases map[string]string) (Task, bool) {
 	for _, t := range s.Tasks {
 		if t.ID == id || !s.TaskRuns(t) {

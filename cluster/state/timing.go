@@ -21,14 +21,14 @@ const (
 	TimingStall TimingCause = "stall"
 	TimingSlow  TimingCause = "slow"  // lease renewals repeatedly took more than half the lease
 	TimingQuiet TimingCause = "quiet" // no lease renewal was slow for a long time
-	// TimingSetting means that a node's --timing flag fixed the lease duration, or that all voters use --timing
-	// auto again.
+	// TimingSetting means that the change comes from the --timing flag. Either a node has set a fixed lease
+	// duration, or all voters have returned to --timing auto.
 	TimingSetting TimingCause = "setting"
 )
 
-// TimingChange is one change of the timing level, which sets the lease duration. As a Raft command, it is
-// rejected unless Seq is one higher than that of the previous change. A decision based on an outdated level is
-// therefore never applied. Older binaries exit on reading this command.
+// TimingChange is a Raft command that changes the timing level, which sets the lease duration. Changes are
+// numbered consecutively, and one with any other number is rejected. A node that has missed the latest change
+// thus cannot overwrite it. Older binaries exit on reading this command.
 type TimingChange struct {
 	Seq   uint64      `json:"seq"` // sequence number of this timing change, starting at 1
 	Level lease.Level `json:"level"`

@@ -2,13 +2,13 @@ package state
 
 import "slices"
 
-// Caught returns how many nodes of a proposed voter set must be caught up before the set may take effect. A
-// node is caught up if it has every acknowledged commit. The result ensures that every quorum contains at least
-// one such node. Without witnesses, the result is a majority. The voters argument includes the witnesses.
+// Caught returns how many voters must have every acknowledged commit before a new set of voters may take
+// effect. With that many, every quorum includes a node that has those commits. The count of voters includes the
+// witnesses, which vote but store no data.
 //
-// Do not use the result as the number of replicas that must acknowledge a commit. That takes a majority of all
-// voters, and a witness never counts toward it. If fewer acknowledgements sufficed, they could all come from
-// newly added voters, and a quorum of the previous voters could lose the commit.
+// Do not use the result to decide when a commit is safe. A commit must be on a majority of all voters, and
+// witnesses cannot help with that. A smaller group could consist of newly added voters only. The previous
+// voters could then elect a primary that lacks the commit.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
 		return voters/2 + 1

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// Caught returns how many voters must have all commits, so that every quorum includes at least one of them. The
-// test checks that this number is large enough, for up to seven voters. With witnesses (voters that store no
-// data), it also checks that no smaller number would do.
+// Before a new set of voters takes effect, enough of them must have all commits that every majority includes
+// such a voter. The test checks that the function Caught demands enough, for up to seven voters. If some voters
+// are witnesses, which store no data, it also checks that fewer would not do.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

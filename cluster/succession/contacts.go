@@ -23,19 +23,21 @@ type receivedTermEnd struct {
 	at    time.Time
 }
 
-// Contacts tracks the last contact with each node that has claimed to be primary. It is safe for concurrent
-// use. A candidate for primary uses it to:
-//   - fill in its entry in the failover history
-//   - learn whether it is the target of a switchover
-//   - decide whether it must wait for the last primary's database positions
+// Contacts remembers what this node has heard from current and former primaries: when each was last in contact,
+// and how its term ended. It is safe for concurrent use.
+//
+// When this node is about to become primary, it uses that information to:
+//   - describe the outage in the failover history
+//   - learn whether the previous primary chose it in a switchover
+//   - decide whether to wait for the previous primary to report its database positions
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
 	// termEnds holds, by node ID, the notice about the end of that node's latest term as primary. Guarded by
 	// mu.
 	termEnds map[string]receivedTermEnd
-	// followed is the newest epoch in which this node granted a lease renewal to the promoted primary. Renewals
-	// that a candidate requests before its promotion do not count. Guarded by mu.
+	// followed is the epoch of the newest primary whose lease this node has renewed. A node acquires its lease
+	// while it is still a candidate, but only renewals after it became primary count here. Guarded by mu.
 	followed uint64
 }
 
@@ -70,9 +72,10 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// Before returns a partly filled failover record: why the previous primary's term ended, when that primary was
-// last heard from, and when its writes stopped. The stopped result repeats the last of these times with a
-// monotonic clock reading. It is the zero time if unknown.
+// Before starts a failover record with what this node knows about the end of the previous primary's term.
+//
+// The second result is the time at which that primary stopped accepting writes, or zero if unknown. Unlike the
+// times in the record, it has a monotonic clock reading.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,8 +85,8 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		// This node was itself the previous primary, so the end of its own term counts as the last contact.
-		// That time is zero if the process has restarted since.
+		// The previous primary is this node itself. Use the end of its term as the time at which the primary
+		// was last heard from. That time is zero if the process has restarted since.
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard)
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
@@ -109,15 +112,16 @@ func (c *Contacts) Last(node string) time.Time {
 	return c.heard[node]
 }
 
-// Follow records that this node has granted a lease renewal to p after p's promotion to primary.
+// Follow records that this node has renewed the lease of p while p was primary. It shows that this node was in
+// contact with p during p's term; see [Contacts.Followed].
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.followed = max(c.followed, p.Epoch)
 }
 
-// Followed reports whether this process has granted a lease renewal to the primary p, or to a later primary.
-// Renewals granted before a primary's promotion do not count.
+// Followed reports whether this process has renewed the lease of the primary p, or of a later primary. A node
+// acquires its lease while it is still a candidate, but only renewals after it became primary count.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,7 +42,7 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// A node counts as chosen only if the previous primary named it as the target of a switchover. A switchover by
+// Chosen reports whether the previous primary picked a node as its successor in a switchover. A switchover by
 // another primary or in another epoch does not count.
 func TestChosen(t *testing.T) {
 	c := NewContacts()

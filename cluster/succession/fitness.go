@@ -43,7 +43,8 @@ func (f Fitness) compare(g Fitness) int {
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 
-// FencedRequest notifies a voter that nothing can be written in Epoch or any lower epoch.
+// FencedRequest tells a voter that writes have stopped permanently in the given epoch and in all earlier ones.
+// The voter can then support a new primary without waiting for the old lease to expire.
 type FencedRequest struct {
 	Epoch uint64 `json:"epoch"`
 	TermEnd

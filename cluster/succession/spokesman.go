@@ -82,13 +82,12 @@ func dialPeer(ctx context.Context, config *tls.Config, address string) (net.Conn
 // Close closes the connections.
 func (s *Spokesman) Close() error { return s.client.Close() }
 
-// TellFenced notifies the voters that nothing can be written in epoch or any lower one. It then asks the most
-// suitable voter to start an election immediately. The caller must have made sure that the databases are closed
-// to writers.
+// TellFenced tells the voters that writes have stopped permanently in the given epoch and in all earlier ones.
+// It then asks the most suitable voter to start an election immediately. The caller must already have made the
+// databases read-only.
 //
-// TellFenced waits for the voters to acknowledge the notice until ctx is done. Once a quorum has done so, it
-// waits only briefly for the rest. It returns the number of acknowledgments. A voter that misses the notice
-// waits for the lease to expire.
+// TellFenced returns the number of voters that acknowledged the notice. It waits for them until ctx is done,
+// but only briefly once a quorum has responded. A voter that misses the notice waits for the lease to expire.
 func (s *Spokesman) TellFenced(ctx context.Context, epoch uint64, voters []Peer) (heard int, err error) {
 	results := s.notifyAll(ctx, epoch, voters)
 	var errs []error

@@ -69,9 +69,9 @@ type Config struct {
 // Archive gives access to the archive voter, an object store that casts the third vote in a cluster of two
 // hosts.
 type Archive interface {
-	// Quiet reads the state of the archive voter with the given ID. That voter is an object store that casts
-	// the third vote for two hosts. Quiet reports whether the other host is inactive there: it holds no lease
-	// and is not being elected. Quiet must return within a short time.
+	// Quiet reports whether the other host of a two-host cluster neither holds the lease nor is running for
+	// election. It finds out by reading the object store that acts as the third voter, whose ID is given. Quiet
+	// must return quickly.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -83,8 +83,8 @@ type Succession struct {
 	renewals *renewalTimer
 }
 
-// New returns a member's Succession. Its Run method starts no election until the first lease renewal is
-// recorded.
+// New returns a Succession, which makes the node m start an election when the primary stops renewing its lease.
+// It starts watching only once this node has granted a lease; see [Succession.Renewed].
 func New(m *member.Member, config Config) *Succession {
 	return &Succession{member: m, config: config, renewals: newRenewalTimer(config.Timing.Lease - config.Timing.Margin)}
 }
@@ -107,9 +107,11 @@ type quietResponse struct {
 	Quiet time.Duration `json:"quiet"`
 }
 
-// Run starts an election as soon as a quorum has received no renewal request for so long that the primary's
-// lease has expired. Raft alone would be slower: its followers wait for a longer randomized timeout, and may
-// need a second one. If this election fails, Raft's timeouts remain the fallback. Run returns when ctx is done.
+// Run watches the primary's lease until ctx is done. If the primary stops renewing the lease and a quorum
+// considers it expired, Run starts an election.
+//
+// Raft would detect the failure too, but only after a longer, randomized timeout. That timeout remains the
+// fallback if this election fails.
 func (s *Succession) Run(ctx context.Context) {
 	for {
 		select {
@@ -128,9 +130,9 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
-		// Do not start an election against a new Raft leader. A leader is new if it was elected after this node
-		// last granted a lease renewal, or if its promotion to primary is still pending. If that leader fails,
-		// Raft's own timeouts detect it.
+		// Do not disturb a Raft leader that is just taking over. Such a leader is either still waiting to
+		// become primary, or has not renewed a lease with this node since its election. If it fails, Raft's own
+		// timeouts detect that.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -156,10 +158,12 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters how long ago they last renewed the primary's lease. It returns:
-//   - rank: this node's turn to start an election, where 0 is first and -1 is never. Only voters that consider
-//     the lease expired can come before this node.
-//   - wait: zero if a quorum considers the lease expired, and otherwise the time until the next poll.
+// pollVoters asks the other voters whether the primary's lease has expired. If a quorum says so, wait is zero.
+// Otherwise wait is the time until the next poll.
+//
+// The voters that consider the lease expired try to start an election one after another, best candidate first.
+// The rank result is this node's place in that order, counting from 0. It is -1 if this node must not be a
+// candidate.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()

@@ -14,9 +14,9 @@ import (
 
 const module = "github.com/lsnode/lsnode/"
 
-// clusterBase lists the packages that every higher-level subpackage of cluster, such as member or joining,
-// may import. An entry covers a package and its subpackages. An entry that ends in " itself" covers only the
-// package.
+// clusterBase lists the packages that the higher-level subpackages of cluster, such as member or joining, may
+// all import. Listing a package also allows its subpackages. To allow the package alone, append the word
+// "itself", as in "walstream itself".
 var clusterBase = []string{
 	"cluster/aligned", "cluster/archivevoter", "cluster/consensus", "cluster/discover", "cluster/gossip", "cluster/identity", "cluster/internal",
 	"cluster/lease", "cluster/mux", "cluster/promote", "cluster/rpc", "cluster/secure", "cluster/state", "walstream itself", "walstream/durable", "walstream/notify", "walstream/rawio",
@@ -69,9 +69,8 @@ var nodeLayers = [][]string{
 	{"internal/host", "internal/units", "events", "quarantine", "sql/hrana", "sqldriver", "web", "extension/native",
 		"internal/cdc/debezium"},
 	{"api", "child", "proxy", "internal/database/dbtest"},
-	// Packages fanout and changelog are in a lower layer than their parent directories, because packages below
-	// those parents import them. Packages config and database import fanout, and package sink imports
-	// changelog.
+	// The fanout and changelog packages are in a lower layer than their parent directories, because other
+	// low-level packages need them: config and database import fanout, and sink imports changelog.
 	{"internal/metrics", "internal/archiving/fanout", "internal/cdc/changelog"},
 	{"internal/cdc/sink"},
 	{"config"},

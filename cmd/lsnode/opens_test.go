@@ -18,8 +18,8 @@ import (
 // or has been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside
 // any node. The packages under walstream implement these functions and are exempt.
 var allowedCallers = map[string][]string{
-	// Package archiving opens a file to check that a new cluster does not start from a fenced (write-blocked)
-	// database.
+	// The archiving package needs sqlitedb.Open for one check: a new cluster must not start from a file that
+	// lsnode has already made read-only.
 	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
 	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
@@ -33,8 +33,8 @@ var allowedCallers = map[string][]string{
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }
 
-// forbiddenCalls returns the names of the restricted functions that file uses although allowedCallers does not
-// permit it. The dir argument is the file's directory.
+// forbiddenCalls returns the names of the functions that a Go source file uses in violation of the
+// allowedCallers table. The dir argument is the file's directory.
 func forbiddenCalls(dir string, file *ast.File) (wrong []string) {
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.SelectorExpr)

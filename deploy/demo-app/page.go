@@ -36,8 +36,8 @@ type notesResponse struct {
 // requestTimeout limits requests to the node and to other application instances.
 const requestTimeout = 5 * time.Second
 
-// client is the HTTP client for the node and for other application instances. It does not follow redirects,
-// because the function forward needs to see the redirect that signals a successful POST.
+// client sends HTTP requests to the lsnode node and to other instances of this application. It does not follow
+// redirects: an instance responds to a successful POST with a redirect, and the caller checks for that status.
 var client = &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 	return http.ErrUseLastResponse
 }}

@@ -125,9 +125,9 @@ type Synced struct {
 	// Archived is true if the request asked to wait for the archive, and the archive now contains the synced
 	// commits.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is how many milliseconds ago this node, as primary, last changed the database from read-only to
-	// writable. Commits made before then may have been lost in a failover. OpenMS is 0 if the node has not made
-	// such a change since it started.
+	// OpenMS is the number of milliseconds since this node last made the database writable, or 0 if it has not
+	// done so since it started. Another node may have been primary before that moment, so this response does
+	// not vouch for older commits.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 
@@ -142,7 +142,7 @@ type ArchiveSyncer interface {
 // Verified is the result of [Backend.Verify].
 type Verified struct {
 	Database string         `json:"database"`
-	TXID     string         `json:"txid"`     // the position at which all nodes were compared
+	TXID     string         `json:"txid"`     // the transaction at which the nodes' copies of the database were compared
 	Checksum string         `json:"checksum"` // the primary's checksum at TXID
 	Nodes    []VerifiedNode `json:"nodes"`
 }

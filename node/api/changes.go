@@ -46,8 +46,8 @@ var ErrInvalid = errors.New("invalid request")
 
 // ChangesList is the status of one node's log of a database's row changes.
 type ChangesList struct {
-	// Bookmark is the database position up to which row changes have been logged. It is empty if the log does
-	// not exist yet.
+	// Bookmark is the database position up to which this node has recorded the changed rows. It is empty if
+	// recording has not started yet.
 	Bookmark string    `json:"bookmark"`
 	TXID     string    `json:"txid"` // TXID of Bookmark, 16 hex digits
 	Bytes    int64     `json:"bytes"`

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// maxTokenRetries limits how many times a rejected request is retried with another token. Two retries allow one
-// with the fallback token from [Client.Reserve], and one more in case that token has just been rotated.
+// maxTokenRetries limits how often a rejected request is repeated with another token. The client may need two
+// retries: the first uses its fallback token, and the second is for when that token has just been replaced.
 const maxTokenRetries = 2
 
 // token returns the token to send with the first attempt at a request.
@@ -19,8 +19,8 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// newestToken returns the token from TokenFile or Token or, if there is none, the fallback token from
-// Reserve.
+// newestToken returns the client's current token. A client that has no token of its own uses the fallback from
+// c.Reserve, if any.
 func (c *Client) newestToken() string {
 	if token := c.token(); token != "" || c.Reserve == nil {
 		return token

@@ -118,9 +118,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// The log could not resume from the ID that the client asked for. Continue from this event's
-				// ID, even if that moves backward: the client may have asked for a high ID that this log never
-				// assigned.
+				// The client asked to resume at an event ID that is too old or was never assigned. Continue
+				// from the first event that is available, even if its ID is lower than the requested one.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {

@@ -94,10 +94,9 @@ func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	return out.WriteByte(']')
 }
 
-// results walks the response to a pipeline (a batch of SQL requests in libSQL's Hrana protocol). For a
-// successful request, it passes each key of that request's response to the first callback. For a failed
-// request, it passes the error to the second callback. Both callbacks also get the request's index in the
-// pipeline.
+// results reads the JSON results of a batch of SQL requests, in the format of libSQL's Hrana protocol. For a
+// successful result, it calls the first callback once per JSON field. For a failed result, it calls the second
+// callback with the error. Both callbacks receive the result's index in the batch.
 func (in jsonReader) results(field func(request int, key string) error,
 	failed func(request int, e *hrana.Error) error) error {
 	result := func(request int) error {

@@ -16,8 +16,8 @@ import (
 
 // Once describes a command, such as a migration, that must run only once in the cluster.
 type Once struct {
-	// ID names the task, for example after a release. The command runs once for all hosts that pass the same
-	// ID.
+	// ID identifies the task, and is typically a release version. The command runs once for all hosts that pass
+	// the same ID.
 	ID        string
 	Command   string   // the command, for display
 	Digest    string   // digest of the full command, to detect an ID that is reused for a different command
@@ -32,7 +32,9 @@ const (
 	OnceWaiting = "waiting" // keep waiting; Text gives the reason
 	OnceRun     = "run"     // run the command now and report the result with [Client.EndOnce]
 	OnceStop    = "stop"    // stop the running command, because it can no longer write to the databases
-	OnceDone    = "done"    // the command has succeeded, and this node has the changes that it made
+	// OnceDone means that the run-once command, such as a migration, has succeeded and that this node has its
+	// changes.
+	OnceDone = "done"
 	// OnceFailed means that the command failed or was interrupted on some host, or that it cannot be run. The
 	// step's Text gives the reason.
 	OnceFailed = "failed"
@@ -71,10 +73,12 @@ type OnceRunner interface {
 	// Once assumes that the client is gone. Errors: ErrRefused, ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
-	// EndOnce records the result of a command that this host was instructed to run by [OnceRunner.Once]. If the
-	// command succeeded, EndOnce returns each database's position afterward, keyed by database name, unless
-	// there are too many databases. Errors: ErrRefused, ErrNotPrimary, ErrNotServed, ctx.Err(). After an error,
-	// the caller must not assume that the result was recorded.
+	// EndOnce records the result of a run-once command that was executed on this host. If the command
+	// succeeded, EndOnce returns the new position of each database, by name. It omits the positions if there
+	// are more than 64 databases.
+	//
+	// After an error, the caller must not assume that the result was recorded. Errors: ErrRefused,
+	// ErrNotPrimary, ErrNotServed, ctx.Err().
 	EndOnce(ctx context.Context, e OnceEnd) (map[string]string, error)
 }
 
@@ -87,7 +91,9 @@ const (
 	onceIdleTimeout = 30 * time.Second
 )
 
-// once streams the steps of a run-once command as lines of JSON. Empty lines are keepalives.
+// once handles a client's request to run a command, such as a migration, only once in the cluster. The response
+// is a stream of JSON lines with instructions for the client, such as to wait or to run the command. Empty
+// lines are keepalives.
 func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	runner, ok := s.cfg.Backend.(OnceRunner)
 	query := r.URL.Query()
@@ -107,10 +113,9 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// Once the client is told to run the command, stop checking this request's token. Otherwise
-			// revoking the token would end the stream and abort a migration halfway. This is safe: the open
-			// stream only signals that the command is still running. Reporting the result takes a new request
-			// with a valid token.
+			// The client is about to run its command, such as a migration, and aborts it if this HTTP response
+			// ends. Revoking the client's token must not interrupt a migration halfway, so stop checking the
+			// token here. That is safe, because reporting the result takes a new request with a valid token.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -180,12 +185,14 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Once asks the node to coordinate a command that must run only once in the cluster, and passes every step of
-// the response to the callback. It returns nil after OnceDone, OnceFailed or OnceStop.
+// Once asks the node to coordinate a command that must run only once in the cluster. The node responds with a
+// stream of instructions, such as to wait or to run the command, and Once passes each to the callback.
 //
-// Once returns an error if the request or the callback fails, ctx is done, or a step cannot be decoded. It
-// returns io.EOF or the connection's error if the node closes the stream, as the node also does after
-// [Client.EndOnce]. If the node sends nothing for 30 seconds, Once cancels the request and returns an error.
+// Once returns nil after a final instruction: OnceDone, OnceFailed or OnceStop. A client that ran the command
+// itself reports the result with [Client.EndOnce]. The node then closes the stream, and Once returns io.EOF.
+//
+// An error from the callback or the connection also ends the call, and so do 30 seconds of silence from the
+// node.
 func (c *Client) Once(ctx context.Context, req Once, each func(OnceStep) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -52,7 +52,8 @@ func (a *Access) remove(auth *authorization) bool {
 	return found
 }
 
-// releaseKey is the context key for the function that stops a request's token from being rechecked.
+// releaseKey is the context key for a function that exempts a running request from token revocation. After that
+// function is called, revoking the token no longer cancels the request.
 type releaseKey struct{}
 
 // whileValid returns a context that is canceled with [ErrRevoked] when the request's token is no longer valid.

@@ -17,10 +17,12 @@ type Point struct {
 	TXID walstream.TXID // selects the state right after this commit
 	// Time selects the newest state that the archive can restore and that was committed at or before this time.
 	Time time.Time
-	// Before selects the nearest earlier point if the archive cannot restore the exact one.
+	// Before allows falling back to an older state of the database if the archive cannot restore the requested
+	// one. The closest older state is used.
 	Before bool
-	// Exact makes the request fail if the state selected by Time may lack commits that were made before that
-	// time. Without Exact, that earlier state is used.
+	// Exact makes the request fail if the restored database might lack some of the commits made before Time.
+	// That can happen because the archive cannot restore every moment. Without Exact, the request settles for
+	// an older state.
 	Exact bool
 }
 
@@ -73,7 +75,7 @@ type RolledBack struct {
 	To       string `json:"to"`       // TXID of the earlier state that was restored
 	Time     string `json:"time"`     // commit time of the restored state, RFC 3339
 	TXID     string `json:"txid"`     // TXID of the rollback transaction; empty in a preview
-	Bookmark string `json:"bookmark"` // a position that includes the rollback; empty in a preview
+	Bookmark string `json:"bookmark"` // database position at or after the rollback transaction; empty in a preview
 	Pages    int    `json:"pages"`    // number of pages that the rollback changed
 	// Warning is set if the restored content may be older than requested. It names the restore points before
 	// and after the requested time, or an archive destination that did not respond.

@@ -33,7 +33,7 @@ type Rotated struct {
 // Token is the status of the cluster token on one node. It contains no secret.
 type Token struct {
 	KeyID    string    `json:"key_id"`          // non-secret identifier of this node's token, 16 hex digits
-	Error    string    `json:"error,omitempty"` // set if the other nodes reject the token
+	Error    string    `json:"error,omitempty"` // set if the other nodes reject this node's cluster token
 	Rotation *Rotation `json:"rotation,omitempty"`
 }
 
@@ -52,8 +52,9 @@ type Rotation struct {
 	// which cluster owns it, and that record must be updated for the new token.
 	Waiting []string `json:"waiting"`
 	Archive bool     `json:"archive,omitempty"`
-	// ArchiveError is why the primary cannot update the archive's record of which cluster owns it. Only the
-	// primary sets this field.
+	// ArchiveError explains why the token rotation cannot update the archive. The archive identifies its
+	// cluster by a value derived from the token, so that value must change too. Only the primary sets this
+	// field.
 	ArchiveError string `json:"archive_error,omitempty"`
 }
 

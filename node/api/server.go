@@ -23,8 +23,9 @@ import (
 
 // Config configures a [Server].
 type Config struct {
-	Backend Backend      // required
-	Page    http.Handler // serves GET / and GET /web/…; default: 404
+	Backend Backend // required
+	// Page serves the web page at / and its files under /web/. If it is nil, those paths return 404.
+	Page    http.Handler
 	Metrics http.Handler // serves GET /metrics; default: 404
 	// Tokens returns the valid cluster tokens, each of which grants full access. It is called concurrently, for
 	// every request that is checked. After its result changes, call [Access.Recheck]. Default: no tokens.
@@ -35,10 +36,11 @@ type Config struct {
 	// MaxWaits limits the concurrent long-running requests, such as syncs, waits for a commit and event
 	// streams. The default is 1024.
 	MaxWaits int
-	MaxConns int          // connection limit; default 2048 or an eighth of the open file limit, whichever is less
-	Events   *events.Log  // serves GET /v1/events; default: 404
-	Changes  Changes      // serves GET /v1/events?changes=DATABASE; default: 404
-	Logger   *slog.Logger // default slog.Default()
+	MaxConns int // connection limit; default 2048 or an eighth of the open file limit, whichever is less
+	// Events is the event log that GET /v1/events serves. If it is nil, requests for it return 404.
+	Events  *events.Log
+	Changes Changes      // serves GET /v1/events?changes=DATABASE; default: 404
+	Logger  *slog.Logger // default slog.Default()
 
 	// CORSOrigins lists the origins whose web pages may call the SQL endpoints; see [CheckOrigin]. Default: none.
 	CORSOrigins []string

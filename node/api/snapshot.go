@@ -44,8 +44,9 @@ func (c *Client) Snapshot(ctx context.Context, db string, timeout time.Duration)
 	return postAs[Snapshotted](ctx, c, databasePath(db, "snapshot"), timeoutQuery(timeout))
 }
 
-// SnapshotToNewDisk is like [Client.Snapshot], but first starts a new archive in every destination that is
-// empty; see [NewDiskSnapshotter].
+// SnapshotToNewDisk is like [Client.Snapshot], but is meant for use after the archive's disk was replaced. It
+// starts a new archive in each destination that is empty. Normally the node refuses to do that, because the
+// disk may just be unmounted.
 func (c *Client) SnapshotToNewDisk(ctx context.Context, db string, timeout time.Duration) (Snapshotted, error) {
 	query := timeoutQuery(timeout)
 	query.Set("new_disk", "true")

@@ -33,7 +33,7 @@ type SQLRequest struct {
 	Pipeline []byte             // request body: JSON in the format given by the Form field
 	Form     hrana.Form         // wire format of the request and the response
 	Archived bool               // also wait until commits are in the archive
-	NoWait   bool               // do not wait for a quorum; commits are on at least the primary's disk
+	NoWait   bool               // respond without waiting for the commits to reach a quorum
 	Seen     walstream.Position // newest position that the client has seen; zero if not given
 	Time     time.Duration      // time limit for a transaction; 0 selects the default
 	// Visible is how long to wait after a commit until the local replica has applied it. The default is 1 s.
@@ -49,8 +49,8 @@ type SQLAnswer struct {
 	// Rows is set instead of Body if the response is streamed; see [SQLRequest.Stream]. The caller must close
 	// it.
 	Rows io.ReadCloser
-	// At is the database position that the response reflects, or zero if unknown. The client receives it as its
-	// bookmark.
+	// At is the database position that the response reflects, or zero if unknown. The client can send it with a
+	// later request to avoid reading older data.
 	At walstream.Position
 
 	// Continued is the baton that the request used up, if any. A baton is the single-use handle with which a

@@ -69,7 +69,8 @@ func (s *Server) serveConverted(convert converter) http.HandlerFunc {
 	}
 }
 
-// encodePipeline encodes p without HTML escapes, which can make a request six times larger.
+// encodePipeline encodes p as JSON. It turns off HTML escaping, because escaping a character such as "<" takes
+// six bytes instead of one.
 func encodePipeline(p *hrana.Pipeline) ([]byte, error) {
 	var text bytes.Buffer
 	e := json.NewEncoder(&text)

@@ -48,16 +48,16 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	}, err
 }
 
-// watchTransaction arranges for the transaction that an SQL request left open to be rolled back if the
-// request's token is revoked.
+// watchTransaction is called when an SQL request leaves a transaction open. If the request's token is later
+// revoked, the transaction is rolled back.
 //
-// The rollback identifies the transaction by its baton, a single-use handle that each response replaces. If
-// the client has since continued the transaction with a valid token, through any node, the recorded baton
-// is stale and the rollback has no effect.
+// The rollback refers to the transaction by the handle in this response, and each handle works only once. So if
+// the client has meanwhile continued the transaction with a valid token, through any node, the rollback has no
+// effect.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	// Retain Database and Write for the rollback request. The process that runs the SQL finds an open
-	// transaction only if both match the request that opened it.
+	// If the token is revoked, the server sends a request of its own to roll back the open transaction. Keep
+	// Database and Write for that request, because the transaction is found only if both match.
 	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })
