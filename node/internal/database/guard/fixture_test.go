@@ -25,8 +25,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// roleName is the environment variable that makes the test binary act as a node. Its value lists the
-// options for beNode.
+// roleName is the environment variable that makes the test binary act as a fake node instead of running tests.
+// Its value configures that node, for example "slow" for a very long lease.
 const roleName = "LSNODE_GUARD_TEST"
 
 func TestMain(m *testing.M) {
@@ -51,19 +51,20 @@ func TestMain(m *testing.M) {
 // testTiming has a short lease, so that a hung node is killed soon after its lease deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming has a very long lease and safety margin. Writers are blocked at least one margin before the lease
-// deadline, so tests have many seconds to observe that. A hung node that is not suspended is killed only after
-// a full lease duration, which no test waits for.
+// slowTiming has a very long lease and safety margin. The node's watchdog process starts to block writers one
+// margin before the lease deadline, so a test has many seconds to observe that. The long lease also keeps the
+// watchdog from killing a node that is merely slow.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
-// beNode runs a fake primary that registers one writable database and then executes commands from standard
-// input. By default each lease renewal lasts a minute, so that a busy machine does not let the lease expire.
-// The options string may contain:
+// beNode runs a fake primary that registers one writable database with its watchdog process. It then executes
+// commands from standard input. By default each lease renewal lasts a minute, so that a busy machine does not
+// let the lease expire. The options string may contain:
 //
-//   - "slow": use slowTiming.
+//   - "slow": use a very long lease and safety margin.
 //   - "locked": hold the database's write lock.
 //   - "sole": act as the only voter, whose lease never expires.
-//   - "disk full": report that the write lock is held deliberately (see [Client.Locked]).
+//   - "disk full": tell the watchdog that the node holds the write lock on purpose. A real node blocks writers
+//     that way when a full disk keeps it from marking the database read-only.
 func beNode(options, dir, path string) error {
 	timing := testTiming
 	if strings.Contains(options, "slow") {
@@ -222,7 +223,7 @@ func newFixture(t *testing.T, options string) *fixture {
 	return s
 }
 
-// openPage opens the memory that the node shares with its guard.
+// openPage opens the memory that the node shares with its watchdog process.
 func (s *fixture) openPage() {
 	s.t.Helper()
 	links, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.node.Process.Pid))
@@ -245,8 +246,8 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and waits for its watchdog process to exit. The watchdog may be waiting for the node
-// to restart, so cleanup simulates a restart by rewriting the data directory's lock file.
+// cleanup kills the node and waits for its watchdog process to exit. The watchdog may linger until the node
+// restarts, which it detects by a change to the data directory's lock file. So cleanup rewrites that file.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
 	// The goroutine that reaps the node starts only after the shared memory is opened. If setup failed before
@@ -315,7 +316,7 @@ func (s *fixture) awaitPoll() {
 // prepared reports whether a guard has the database open.
 func (s *fixture) prepared() bool { return s.holdsOpen(s.path + "-shm") }
 
-// holdsOpen reports whether a guard has the file at path open.
+// holdsOpen reports whether one of the node's watchdog processes has the file at path open.
 func (s *fixture) holdsOpen(path string) bool {
 	for _, pid := range s.guards() {
 		links, _ := filepath.Glob("/proc/" + pid + "/fd/*")

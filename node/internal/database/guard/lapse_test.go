@@ -25,7 +25,8 @@ func TestLapses(t *testing.T) {
 			for i := range rounds {
 				t.Run(fmt.Sprintf("%d%%", percent), func(t *testing.T) {
 					t.Parallel()
-					// Start each round's pause at a different point between two lease renewals.
+					// Vary the delay before the node is suspended, so that the subtests hit different points
+					// between two lease renewals.
 					if lapse(t, testTiming.Renewal*time.Duration(i)/rounds, testTiming.Lease*time.Duration(percent)/100) {
 						kept[percent].Add(1)
 					}

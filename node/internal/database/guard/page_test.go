@@ -92,7 +92,9 @@ func TestPageIsReadWhole(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	node, guard := newTestPage(t)
-	const each = 100 // The writer rewrites the table only once in this many updates, so that most updates are fast.
+	// Only one in this many updates of the shared memory includes a new list of databases. That keeps most
+	// updates fast.
+	const each = 100
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -305,8 +307,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// The node wakes its watchdog process when a lease that never expires gets a deadline, because the watchdog
-// polls slowly until then. Ordinary lease renewals do not wake it.
+// A cluster's only voter has no lease deadline, so its watchdog process polls slowly. When the node gets a
+// deadline, it must wake the watchdog. Ordinary lease renewals must not wake it.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {
@@ -329,8 +331,8 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	}
 }
 
-// A failed write to shared memory must not endanger the published list of databases. That list stays readable
-// after the failure, and also after the next write, which this test does not publish.
+// A failed write to shared memory must not damage the list of databases that the watchdog process is reading. A
+// retry must not overwrite that list either, because the watchdog uses it until the node announces the new one.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter

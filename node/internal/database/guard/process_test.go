@@ -81,8 +81,8 @@ func TestHoldIsUndone(t *testing.T) {
 	s.eventually("the guard has the database open", s.prepared)
 	s.command("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	// Writers are blocked 10s before the lease deadline, or 55s before it if the node is suspended. A deadline
-	// 50s away lies between the two.
+	// Move the lease deadline 50s away, so that writers are blocked only if the node is suspended. The watchdog
+	// blocks them 10s before the deadline for a running node, and 55s before it for a suspended one.
 	s.command("renew 50s")
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
@@ -117,8 +117,9 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// When the lease expires, the guard (a node's watchdog process) waits for an application's open write
-// transaction to finish. It does not kill the node over the application's lock.
+// When the lease expires, the node's watchdog process waits for an application's open write transaction to
+// finish. The watchdog kills a hung node that holds the write lock, but here the application holds it, so the
+// node must survive.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -127,7 +128,8 @@ func TestApplicationWrites(t *testing.T) {
 	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
 	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval })
-	s.wantAlive() // the lock holder is an application, not the node
+	// The watchdog must not kill the node, because it is the application that holds the write lock.
+	s.wantAlive()
 	if got := s.write(); got != busy {
 		t.Errorf("another writer's write is %s", got)
 	}
@@ -165,8 +167,8 @@ func TestOrderlyEnd(t *testing.T) {
 	s.wantWritable("the node has closed it by itself")
 }
 
-// The WAL survives the node's death. The node's watchdog process makes the database read-only and then keeps it
-// open. Otherwise SQLite would delete the WAL when the last connection closes.
+// The WAL must survive when a node is killed. SQLite deletes a WAL when the last connection closes. To prevent
+// that, the node's watchdog process keeps the database open after making it read-only.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -206,7 +208,8 @@ func TestReplacedInSteps(t *testing.T) {
 	for range 3 {
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool {
-			// Touch the database file, so that the backup seems to be still in the middle of being copied.
+			// Keep updating the file's modification time, so that the watchdog process believes that the file
+			// is still being copied.
 			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
 				t.Error(err)
 			}

@@ -25,8 +25,8 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	// An election starts only after the old lease has expired. By then, any watchdog process that outlived its
-	// node has made the node's file read-only.
+	// When a primary dies, its watchdog process makes the database read-only before the lease expires. An
+	// election waits for that expiry, so let the watchdogs act first.
 	for _, n := range w.nodes {
 		w.fenceByGuard(n)
 	}
@@ -64,11 +64,13 @@ func (w *world) promote(n *node, o Observation) {
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// The new term may leave some commits out of the cluster's history. If those commits exist only in a
-	// damaged file, they are now lost. Exempt them from later checks, so that their loss is not a violation.
+	// A failover can discard commits. If their only other copy is in a damaged database file, they are gone
+	// through no fault of lsnode. Do not let that loss fail the simulation.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
-	at := w.endOf(n) // The file is still read-only, so no application can extend the WAL.
+	// The new epoch starts at the current end of the WAL. That end cannot move, because the database is still
+	// read-only.
+	at := w.endOf(n)
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
 	w.primary, w.candidate = n.id, none

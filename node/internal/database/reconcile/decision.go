@@ -12,7 +12,9 @@ const (
 	Equal               // The file has exactly the content that the last logged commit produced.
 	Behind              // The file has the content that an earlier logged commit produced.
 	Ahead               // The file has every logged commit, plus newer commits by applications.
-	Damaged             // Some pages differ from the log, but not because of application commits.
+	// Damaged means that something other than an application's commit, such as a disk fault, has changed pages
+	// of the file.
+	Damaged
 	// Other means that no other Relation applies. For example, the file is a different database, mixes pages of
 	// two databases, or is an old backup that was then written to.
 	Other
@@ -40,10 +42,10 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The WAL is not the one that the last logged commit came from, so nothing proves that the file's unlogged
-	// changes belong to this database. Accept them as new commits only if the file looks plausible and one of
-	// two cases applies. Either an operator ran "lsnode release" on the file, or there is no other way to
-	// restore the database.
+	// The file may have changes that this node has not replicated. Its WAL is new, so nothing proves that they
+	// are commits to this database. Trust them only if the counters in the file's header are plausible, and
+	// only in two cases. Either an operator made the file writable with "lsnode release", or the database
+	// cannot be restored in any other way.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -60,7 +62,7 @@ type Action int
 // for applications.
 const (
 	Proceed Action = iota // nothing to do
-	Wait                  // wait until the files stop changing
+	Wait                  // wait until the database file and its WAL stop changing
 	// CloseReplaced closes the open database, because its files were removed or replaced, or its WAL is
 	// unusable.
 	CloseReplaced
@@ -72,19 +74,24 @@ const (
 	MoveAside
 	MarkDirty // record that applications may have written to the file
 	Fence     // make the file read-only for applications
-	// Quarantine saves a copy of the file if it has data that the cluster lacks. It also drops logged commits
-	// that are not in the cluster's history, unless they must first be applied to the file and saved.
+	// Quarantine saves a copy of the database file if it has data that the cluster lacks. It also removes
+	// commits that a failover discarded from the node's transaction log. If the file does not have those
+	// commits yet, they can stay in the log for a later step to apply and save.
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
 )
 
-// Additional actions that [DecidePrimary] returns for a primary, whose file applications are writing to.
+// Additional actions that [DecidePrimary] returns. They apply only to a primary, where applications can write
+// to the database file.
 const (
 	// Capture accepts the file's current content as authoritative, and replicates it.
-	Capture  Action = iota + 100
-	HandOver        // Let another node become primary, so that this file can be repaired.
-	// StepDown gives up the primary role without replicating what the database file now contains.
+	Capture Action = iota + 100
+	// HandOver passes the primary role to another node. The damaged database file then becomes read-only, which
+	// a repair requires.
+	HandOver
+	// StepDown gives up the primary role because the database file cannot be trusted, for example after it was
+	// replaced. The file's new content is not replicated.
 	StepDown
 	ReportDamage // report the damage and continue
 )
@@ -114,23 +121,24 @@ func Decide(o Observation) Action {
 	case relation == Unreadable:
 		return MoveAside
 	case !o.Fenced && !o.MaybeDirty:
-		// First record that applications may have written to the file, and make it read-only in a later step.
-		// In the opposite order, a crash in between would leave a file that looks like a replica that no
-		// application has touched.
+		// The file is writable, so an application may have changed it. Record that fact before making the file
+		// read-only. In the opposite order, a crash between the two steps would make the file look like an
+		// untouched replica.
 		return MarkDirty
 	case !o.Fenced:
 		return Fence
 	case o.MaybeDirty && o.Promoting && (relation == Equal || relation == Ahead || relation == Damaged && o.OnlyReplica && !o.LogSuffices):
-		// Leave the file as it is. This node is about to become primary, and will then replicate any commits
-		// that the log lacks.
+		// This node is about to become primary, so leave its database file as it is. If the file has commits
+		// that were never replicated, the node replicates them once it is primary.
 		return Proceed
 	case o.MaybeDirty && (relation == Equal && !o.DivergedTail || relation == Behind):
 		return MarkClean
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// Repair the file from the log first, even if the log ends with commits that a failover left behind.
-		// The file then contains those commits, so a later step can quarantine them by copying the whole file.
+		// The node's transaction log has all the pages that the database file needs. Apply them even if a
+		// failover has discarded the log's last commits. A later step preserves those commits by saving a copy
+		// of the file, so the file must contain them.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -152,7 +160,9 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
 		return ReportDamage
 	case sole:
-		return Capture // No other node can take over, so the file's content becomes the database.
+		// No other node can take over as primary, so this node has to keep running. It accepts whatever the
+		// file now contains.
+		return Capture
 	case relation == Damaged && o.Path == SameFile:
 		return HandOver
 	}

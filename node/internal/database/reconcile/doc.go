@@ -9,12 +9,13 @@
 // The progress of a repair therefore needs no record: after a crash at any step, the file is simply observed
 // again. The table in docs/guarantees.md lists the consequences for users.
 //
-// The decisions rest on three invariants:
+// A repair overwrites data. If the cluster may lack that data, the node first saves a copy of the file, which
+// is called quarantining it. The decisions rest on three invariants:
 //
-//   - A file is fenced if byte 18 of its header makes it read-only for SQLite clients. A fenced file that the
-//     node's metadata identifies as a replica holds no application data that exists only in that file. It is
-//     repaired without being quarantined, unless its log has commits that a failover left behind. Other
-//     divergent content is quarantined before it is changed.
+//   - Applications cannot write to a replica, because byte 18 of its header makes it read-only. So if a file
+//     has that flag and the node's metadata lists it as a replica, a repair destroys nothing unique. Such a
+//     file is quarantined only if a failover discarded some of its logged commits. Any other file that has
+//     diverged from the log is quarantined before it is changed.
 //   - The WAL can prove that new commits belong to this database. Its salts and checksums must continue from
 //     the last logged commit, and the pages that were already logged must be intact.
 //   - A file is repaired only while no application can write to it.

@@ -6,8 +6,8 @@ type event struct {
 	do   func(w *world, n *node) bool // returns false if the event is not possible now
 }
 
-// busy is the number of application commit events at the start of the events slice. The simulation picks
-// them more often than the others.
+// busy is the number of events in which an application commits. They must come first in the list below, because
+// the simulation picks its first entries more often.
 const busy = 3
 
 var events = []event{
@@ -128,17 +128,18 @@ var events = []event{
 	})},
 }
 
-// atRest reports whether a node's file matches its log, and is either a read-only replica or the file of a
-// running primary. The model corrupts pages only in such a file. In any other file, lsnode could mistake the
-// corruption for an application's write.
+// atRest reports whether a node's database file has no application writes that are missing from the node's
+// transaction log. The file must match that log, and be a read-only replica or belong to a running primary. The
+// simulation injects page corruption only into such files. Elsewhere, lsnode could mistake it for an
+// application's write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.atPath)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
-// byOperator wraps a destructive event, such as an operator's mistake or a disk fault. The event then happens
-// only while the other data nodes have an intact database with every synced commit. That matches lsnode's
-// guarantees, which assume that a majority of the nodes keep their disks.
+// byOperator restricts when a destructive event, such as an operator's mistake or a disk fault, may hit a node.
+// The returned event does nothing unless the other data nodes have intact databases with every synced commit.
+// lsnode's guarantees likewise assume that a majority of the nodes keep their disks.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -160,11 +161,11 @@ func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 // chosen at random: a backup, a modified backup, garbage or an unrelated database.
 func (w *world) other() int {
 	switch kind := w.pick(4); {
-	// Return an unmodified copy of the backup that was taken earlier.
+	// The operator restores the simulation's most recent backup, exactly as it was taken.
 	case kind == 0 && w.backup != (content{}):
 		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
-	// Return a backup that an application has since written to. Sometimes the file is marked read-only, as if
-	// it came from another host whose lsnode had died.
+	// The operator restores a backup that an application modified after it was taken. Sometimes the file is
+	// marked read-only, as if it came from another host whose lsnode had died.
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
@@ -203,7 +204,9 @@ func (w *world) copyOver(n *node, from databaseFile, count int) bool {
 		return false
 	}
 	if n.atPath.wal >= 0 && w.wals[n.atPath.wal].copied < len(w.wals[n.atPath.wal].commits) && f.pages != from.pages {
-		w.wals[n.atPath.wal].of = none // the WAL no longer belongs to the file, but SQLite still reads it
+		// The database file is being overwritten, but its old WAL stays. SQLite will mix that WAL's commits
+		// with the new content.
+		w.wals[n.atPath.wal].of = none
 		w.excuseHidden(from.pages)
 	}
 	copy(f.pages[:count], from.pages[:count])

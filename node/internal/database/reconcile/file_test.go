@@ -8,8 +8,10 @@ const pageCount = 3
 
 type content [pageCount]int32
 
-// Special values for an index into world.files. The constant none means that there is no file. The constant
-// held stands for the empty read-only database with which lsnode reserves a path.
+// Special values that take the place of an index into world.files:
+//
+//   - none: there is no file.
+//   - held: lsnode has reserved the path with an empty read-only database.
 const (
 	none = -1
 	held = -2
@@ -44,16 +46,16 @@ type walFile struct {
 	commits []commit
 	copied  int // number of commits checkpointed into the database file
 	synced  int // number of commits that are durable
-	// The field named of is the index of the database file that this WAL belongs to. It becomes none once the
-	// WAL is combined with a different database's pages. The simulated lsnode cannot see this field.
+	// Index of the database file that this WAL belongs to. It is set to -1 (none) once the WAL is mixed with
+	// another database's pages. The simulated lsnode cannot see this field.
 	of int
 
 	// disagrees is set if the wal-index lists frames that the WAL lacks. lsnode then cannot commit the header
 	// change that makes the database read-only.
 	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
-	// fenced is set once lsnode has tried to lock writers out of this WAL while its wal-index was inconsistent.
-	// If an application commits to the WAL after that, the simulation fails.
+	// fenced is set once lsnode has tried its last resort for stopping writers, which is to invalidate the
+	// wal-index. If an application commits to this WAL afterwards, the simulation fails.
 	fenced bool
 }
 
@@ -62,8 +64,8 @@ type commit struct {
 	id    int32 // unique ID, which models the WAL's running checksum
 	mask  uint8 // bit set of the pages written
 	pages content
-	// fenced is set if the commit marks the database read-only. It matters only if the commit writes the header
-	// page, which has index 0 in this model.
+	// fenced is the value of the read-only flag in the database header that this commit writes. It is ignored
+	// if the commit does not write the header page.
 	fenced bool
 	// own is set if lsnode wrote the commit, either to change the read-only flag or to apply a replicated
 	// transaction.
@@ -147,8 +149,8 @@ func differing(a, b content) (mask uint8) {
 	return mask
 }
 
-// write appends a commit. It first restarts the WAL if the WAL is fully checkpointed and has no readers,
-// unless keep is true.
+// write appends a commit to a WAL. Like SQLite, it first restarts a fully checkpointed WAL that has no readers.
+// Pass true as the last argument to prevent that restart.
 func (w *world) write(wal int, c commit, keep bool) {
 	l := &w.wals[wal]
 	if l.copied == len(l.commits) && l.copied > 0 && !keep && !w.hasReader(wal) {
@@ -180,7 +182,9 @@ func (w *world) makeWAL(of int, commits ...commit) int {
 // state is one version of a database's content. Each state links to the state that it was derived from, so
 // the states form a tree.
 type state struct {
-	parent   int32 // Index of the parent in world.states; 0 if there is none.
+	// parent is the index in world.states of the database version that this one was derived from, or 0 if there
+	// is none.
+	parent   int32
 	content  content
 	accepted bool // An application was told that this commit succeeded, so it must not vanish.
 	// excused is set if this version of the database may vanish without failing the simulation, for example
@@ -202,8 +206,8 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	// Record the new content as a commit that must not be lost. Make an exception if the application saw a
-	// corrupt database or used another file's WAL.
+	// Record the commit, so that the simulation fails if it is lost. No such promise applies if the database
+	// was already corrupt, or was paired with a different database's WAL.
 	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }

@@ -23,14 +23,16 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.atPath
 	}
 	p := n.app
-	// The application's file was replaced, and its WAL now belongs to another file. The application
-	// disconnects.
+	// The application still has a database file open that has since been replaced, and its WAL no longer
+	// matches that file. Disconnect the application instead of committing.
 	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false
 	}
 	if _, closed := w.viewOf(p); closed || w.wals[p.wal].revoked {
-		n.app = nothing // the write fails; the application reconnects next time
+		// The application cannot commit, because lsnode has blocked writes. It disconnects, and reconnects on
+		// its next attempt.
+		n.app = nothing
 		return false
 	}
 	keep := false
@@ -73,8 +75,8 @@ func (w *world) disconnect(n *node) bool {
 	w.checkpoint(p)
 	if n.atPath.wal == p.wal {
 		n.atPath.wal = none
-		// If the application's database file has been replaced, the application has just deleted the
-		// replacement's WAL. Count that as an external change to the node's files.
+		// SQLite deletes the WAL by name. If the database file was replaced while the application had it open,
+		// the deleted WAL belonged to the new file. Count that as outside interference with the node's files.
 		if n.atPath.file != p.file {
 			n.acts++
 		}

@@ -9,8 +9,8 @@ import (
 )
 
 // disagreement is an event that truncates a WAL while its wal-index stays in use. Frames that were not
-// checkpointed are lost. Applications can continue to commit, but lsnode cannot commit the header change that
-// makes the database read-only.
+// checkpointed are lost. It tests how lsnode stops writers when its usual method fails: with such a WAL, it
+// cannot commit the database's read-only flag.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false

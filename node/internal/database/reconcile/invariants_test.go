@@ -44,9 +44,9 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable records in w.found the database versions that can be recovered from a node's file. These
-// include the file's own content, and any content that replaying a log onto the file can produce. The log may
-// be the node's own, or another node's log that overlaps it and is in the cluster's history.
+// markRecoverable records in w.found which commits survive in a node's database file. A commit also survives if
+// replaying a transaction log onto the file would restore it. The node's own log can serve for that. So can
+// another node's log, if the two logs overlap and no failover has discarded the other's entries.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -82,8 +82,9 @@ func (w *world) markFound(c content) {
 	}
 }
 
-// markFoundByPages handles the content c of a damaged file. It records a commit in w.found as surviving if c
-// still has every page that the commit wrote. It does nothing if c is an undamaged version of a database.
+// markFoundByPages looks for commits that survive in c, the pages of a damaged database file. A commit survives
+// if c still has every page that it wrote. Survivors are recorded in w.found. If the file is not damaged,
+// markFoundByPages does nothing.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -108,9 +109,9 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden exempts content c from the check for lost commits. It is called when an operator copies c over a
-// database file that has uncheckpointed commits in its WAL. Those commits hide part of c, so lsnode cannot tell
-// the copy from disk damage.
+// excuseHidden allows the database version c to be lost without failing the simulation. It is called when an
+// operator copies c over a database whose WAL still has uncheckpointed commits. SQLite then reads a mix of old
+// and new pages, which lsnode cannot tell from disk damage.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
@@ -131,10 +132,13 @@ func (w *world) checkReaders() {
 	}
 }
 
-// finalCheck runs at the end of a simulation, and checks that no synced commit was lost. If all nodes survived,
-// each remaining acknowledged commit must be exempt, in the cluster's history, in quarantine or in a renamed
-// file. finalCheck also counts the commits outside the cluster's history, and the quarantined copies whose
-// content the cluster has anyway.
+// finalCheck runs at the end of a simulation, and checks that no synced commit was lost.
+//
+// If all nodes survived, it also checks the other acknowledged commits, except those that are allowed to be
+// lost. Each must be in the cluster's database or in a file that lsnode set aside.
+//
+// For the statistics, it counts the commits that the cluster's database lacks, and the files that were
+// quarantined needlessly.
 func (w *world) finalCheck() {
 	w.resetFound()
 	if len(w.living()) == len(w.nodes) {

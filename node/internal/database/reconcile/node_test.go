@@ -29,25 +29,27 @@ type node struct {
 	aside      []content
 	atPath     pair // the files at the database's path
 
-	// State of the host.
-	// app holds the files that the application has open. It equals the sentinel value "nothing" if the
-	// application is not connected.
+	// The fields from here on describe the host.
+	//
+	// app holds the files that the application has open. Both of its indexes are -1 while the application is
+	// disconnected.
 	app             pair
 	reader          pair // files that a long-running reader has open
 	mark            int  // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
 	unnoticedChange bool // an operator changed the file, and lsnode has not dealt with it yet
-	// guard is set if lsnode has died and its watchdog process has yet to make the database read-only.
+	// guard is set while a watchdog process has work pending: lsnode has died, and the watchdog is about to
+	// make the database read-only.
 	guard bool
 	// guarded holds the files that lsnode had open when it died. Its watchdog process makes them read-only.
 	guarded pair
 	witness bool  // votes, but has no database
 	dead    bool  // permanently down
 	boot    int32 // boot ID of the host
-	// corrupt is set while the primary's file has damage that is not repaired. The model then skips its
-	// checkpoint event, which could hide the damage.
+	// corrupt is set when the primary's database file has been damaged. A checkpoint could hide the damage, so
+	// the simulation runs no random checkpoints while corrupt is set.
 	corrupt bool
-	// The unfinished half of an operator's action, such as copying a backup's WAL after its database file; or
-	// nil.
+	// secondStep finishes an operator's two-step action. For example, it copies a backup's WAL after the
+	// database file has been copied. It is nil if no such action is in progress.
 	secondStep func()
 	acts       int // number of external changes to the files
 
@@ -57,17 +59,17 @@ type node struct {
 	open     pair        // files that lsnode has open
 	locked   bool        // lsnode holds SQLite's write lock on the open files
 	captured walPosition // how far the primary has copied the WAL into its log
-	// unproven is set while a new primary logs changes in its file that the WAL cannot prove to be commits to
-	// this database.
+	// unproven is set while a new primary replicates changes that it takes on trust. It found them in its
+	// database file, and the WAL does not prove that they are commits to this database.
 	unproven        bool
 	lastQuarantined content // content most recently quarantined
-	// repairedTo is set after the file was filled from another node or the archive. It is the log entry that
-	// the file now matches, or 0. If the node's own log does not lead to that entry, the node's next step
-	// starts a new log there.
+	// repairedTo is the transaction log entry that the database file matches after it was copied from another
+	// node or the archive. It is 0 if there was no such copy, or once the node has dealt with it. If the node's
+	// own log lacks that entry, the node restarts its log from the entry.
 	repairedTo int32
 	ready      bool
-	// acted is the number of external changes that the files had when the follower last caught up. Comparing it
-	// with the current count reveals later changes.
+	// acted is the value of the acts counter when this follower last caught up. If the two differ, something
+	// outside lsnode has changed the files since then.
 	acted int
 }
 
@@ -132,9 +134,9 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// continues returns two facts about the node's open files. The first is whether the last logged commit was read
-// from the current WAL. The second is whether the pages that were already logged are still intact in the
-// database file.
+// continues checks whether a node's open files still agree with its transaction log. The first result is true
+// if the current WAL is the one that the log's last commit came from. The second is true if, in addition, the
+// pages of the main database file are undamaged.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -154,14 +156,14 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			// This commit is not logged yet, but a checkpoint may already have copied it to the database file.
-			// If the file has this commit's version of the page, that is not damage.
+			// The WAL commit c is newer than the node's transaction log. A checkpoint may already have copied
+			// its pages to the database file, so accept those versions too.
 			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				// This commit is logged, so the database file should have its version of the page. Any version
-				// is acceptable until the commit is checkpointed, because SQLite reads the page from the WAL
-				// until then.
+				// The WAL commit c is in the node's transaction log. If c has been checkpointed, expect its
+				// version of the page in the database file. If not, SQLite reads the page from the WAL, so the
+				// file's version does not matter.
 				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
@@ -180,8 +182,9 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position at which the last logged commit ends. It skips trailing log entries that
-// changed no page and only mark the start of another host's term.
+// lastHere returns the WAL position of the last commit in n's transaction log. A new primary adds an empty
+// entry to the log, which has a position in that primary's own WAL. lastHere skips such entries if they come
+// from another host.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -208,8 +211,8 @@ func (w *world) step(n *node) {
 	}
 	a := w.rules.weakenAction(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
-		// Without a primary, a follower cannot tell which commits are in the cluster's history. It may close or
-		// protect its file, but any other action must wait.
+		// Without a primary, a follower cannot tell which of its commits are still valid, so repairs must wait.
+		// It may only close a replaced database file or take steps to keep applications from writing.
 		return
 	}
 	w.traceAction(n, o, a, c)
@@ -251,11 +254,13 @@ func (w *world) step(n *node) {
 	}
 }
 
-// lead performs one step of a primary.
+// lead simulates a primary's next action on its database file, such as making it writable, replicating new
+// commits or stepping down.
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		// First record that applications may write to the file. A later step makes the file writable.
+		// The file is about to become writable. Record that in the node's metadata first, and allow writes in a
+		// later step.
 		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord {
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
@@ -296,11 +301,13 @@ func (w *world) lead(n *node, o Observation, c content) {
 	}
 }
 
-// strayWAL reports whether the WAL belongs to a database file that has since been replaced. Either of two signs
-// suffices:
+// strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. Either of two
+// signs suffices:
 //
-//   - The WAL marks the database read-only, but none of its commits wrote the current file's header page.
-//   - The last logged commit came from this WAL, but the node's stored metadata refers to another file.
+//   - The database appears read-only, but the header page in the main file matches none of the header pages in
+//     the WAL.
+//   - The node has replicated commits from this WAL, but its stored metadata describes a different database
+//     file.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
@@ -317,9 +324,10 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark makes the database read-only if the closed argument is true, and otherwise writable. It commits the
-// header page with or without the read-only flag. It also sets that flag directly in the main file, so that its
-// absence reveals that another file was copied over the main file.
+// mark commits a header page that makes the database read-only, or writable if the second argument is false.
+//
+// When it makes the database read-only, it also sets the flag directly in the main file. If the main file later
+// lacks the flag, lsnode knows that it was overwritten.
 //
 // If the WAL and its wal-index disagree, no commit is possible, and mark locks all connections out instead.
 func (w *world) mark(p pair, closed bool) {
@@ -354,9 +362,9 @@ func (w *world) closeReplaced(n *node) {
 	}
 }
 
-// elsewhere reports whether the cluster would still have content c if this node's file were deleted. That
-// requires three things: a commit in the node's log produced c, the whole log is in the cluster's history, and
-// another running node can supply a replica.
+// elsewhere reports whether n's database file, whose pages are c, could be deleted without losing data. The
+// file must match a commit in n's transaction log, and no failover may have discarded any part of that log.
+// Another running node must also be able to supply a replica.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)

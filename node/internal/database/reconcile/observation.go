@@ -7,8 +7,8 @@ type PathState int
 
 // Values of [Observation.Path].
 const (
-	// SameFile means that the path leads to the file that this node has open. If no file is open, it means that
-	// the path has a non-empty file that lsnode did not create merely to reserve the path.
+	// SameFile is the normal state: the path leads to the database file that this node has open. Before the
+	// node has opened one, any non-empty file counts, except a [Placeholder].
 	SameFile    PathState = iota
 	NoFile                // no file, or an empty one
 	Placeholder           // an empty read-only database that lsnode created to reserve the path
@@ -23,24 +23,25 @@ type Content int
 // Values of [Observation.Content].
 const (
 	Differs Content = iota // The file matches no position in the log, or was not compared.
-	// FewPagesDiffer means that the file has the latest logged content, except for isolated damage. Either one
-	// or two pages other than page 1 differ, or the damage is invisible to readers because the WAL has newer
-	// versions of the damaged pages.
+	// FewPagesDiffer means that the database file is up to date but slightly damaged. Typically one or two
+	// pages are wrong, and page 1 is intact. The value also covers damage that readers cannot see, because the
+	// WAL has newer versions of the damaged pages.
 	FewPagesDiffer
 	EarlierState // The file has the content that an earlier logged commit produced.
 	AtLogEnd     // The file has exactly the content that the last logged commit produced.
 )
 
-// Observation holds the known facts about a database file. The observer may skip expensive checks, and leave
-// their fields unset, once the other fields determine the outcome.
+// Observation holds the facts about a database file from which [Decide] chooses an action. Some facts are
+// expensive to check, so their fields may be left unset if they cannot affect that choice.
 type Observation struct {
 	Path PathState
 	// Quiescent is set unless another process seems to be still changing the files. While it is false, lsnode
 	// waits before it acts on unexpected content.
 	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
-	// Fenced is set if the database header, as SQLite sees it with the WAL applied, marks the database
-	// read-only. Unless MaybeDirty is set, the header in the main file must also have that mark.
+	// Fenced is set if the database header marks the database read-only. For a replica, a mark in the WAL alone
+	// does not count, because another file may have been copied over the main file. It does count if
+	// applications may have written to the database (see MaybeDirty).
 	Fenced bool
 	// MaybeDirty is set if this node's stored metadata about the file says that applications may have written
 	// to it.
@@ -52,15 +53,16 @@ type Observation struct {
 	Tampered bool
 	// Released is set if an operator has made the file writable with "lsnode release".
 	Released bool
-	// HadFullLog is set if the file is known to have once contained every logged commit. There are two kinds of
-	// evidence. The file matched the end of the log at a clean shutdown, or the last logged commit was read
-	// from this file since the host booted.
+	// HadFullLog is set if the database file is known to have once contained every commit in the node's
+	// transaction log. That is known if the two matched at a clean shutdown. It is also known if the node read
+	// the log's last commit from this file and the host has not rebooted since.
 	HadFullLog bool
 	// WALContinues is set if the last logged commit was read from the file's current WAL, as the WAL's salts
 	// and checksums show.
 	WALContinues bool
-	// CapturedIntact is set if the pages that this node has already logged are unchanged in the file, apart
-	// from later commits in the WAL. The check may cover only a sample of the pages.
+	// CapturedIntact is set if the database file's pages still match the checksums in the node's records.
+	// Changes made by newer commits in the WAL do not count as mismatches. The check may cover only a sample of
+	// the pages.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
 	// CountersPlausible is set if the change counter and schema cookie in the file's header are consistent with
@@ -74,7 +76,8 @@ type Observation struct {
 	// DivergedTail is set if the log ends with commits that are not in the cluster's history, because a
 	// failover left them behind.
 	DivergedTail bool
-	// Promoting is set if this node is about to become primary and the next term starts at the end of its log.
+	// Promoting is set if this node is about to become primary and its transaction log already ends at the
+	// commit from which it will continue. It is false while the node is still catching up.
 	Promoting   bool
 	OnlyReplica bool // OnlyReplica is set if no other reachable node has a replica.
 }

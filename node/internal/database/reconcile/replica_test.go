@@ -1,8 +1,7 @@
 package reconcile
 
-// alone reports whether the running nodes other than n all lack a usable replica. A node's replica is usable if
-// that node's own log can bring the replica up to date. All entries of that log must also be in the cluster's
-// history.
+// alone reports whether no other running node has a usable replica. A replica is usable if its node can bring
+// it up to date from the local transaction log. It does not count if a failover has discarded part of that log.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
@@ -16,8 +15,9 @@ func (w *world) alone(n *node) bool {
 	return true
 }
 
-// source returns the running node with the newest log from which n can copy a full replica, or nil. The source
-// must not lag behind n: it must have each of n's logged commits that is in the cluster's history.
+// source chooses a running node from which n can copy the whole database, or returns nil. It prefers the most
+// up-to-date node. The chosen node must have all the commits in n's transaction log, except those that a
+// failover discarded.
 func (w *world) source(n *node) (best *node) {
 	for _, s := range w.nodes {
 		if s == n || !s.up || s.open == nothing || s.log.end == 0 || best != nil && !w.further(s.log.end, best.log.end) {
@@ -35,8 +35,8 @@ func (w *world) source(n *node) (best *node) {
 	return best
 }
 
-// seedPosition returns the log entry whose database content n would receive if it copied a full replica now.
-// The copy comes from another node, or else from the archive. The result is 0 if neither can supply a copy.
+// seedPosition returns the position, as a log entry, of the database copy that n could download now. The copy
+// comes from another node, or else from the archive. The result is 0 if neither can supply one.
 func (w *world) seedPosition(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
@@ -55,7 +55,8 @@ func (w *world) fetch(n *node) {
 		return
 	}
 	made := w.makeFile(databaseFile{pages: w.entries[from].after, fenced: true})
-	n.rec = record{file: made} // Like the real code, write the state record before the file appears at its path.
+	// Like the real code, store the node's metadata about the new replica before moving the replica into place.
+	n.rec = record{file: made}
 	if n.atPath.wal >= 0 {
 		c, _ := view(&databaseFile{}, &w.wals[n.atPath.wal])
 		n.aside = append(n.aside, c)
@@ -83,7 +84,8 @@ func (w *world) repair(n *node, o Observation, c content) {
 	}
 }
 
-// copyFrom repairs the file with the differing pages from another node or the archive.
+// copyFrom repairs n's database file, whose current pages are c. It compares them with a good copy on another
+// node or in the archive, and rewrites the pages that differ.
 func (w *world) copyFrom(n *node, c content) {
 	from := w.seedPosition(n)
 	if from == 0 || from == n.log.end && w.entries[from].after == c {
@@ -94,7 +96,8 @@ func (w *world) copyFrom(n *node, c content) {
 	w.apply(n, w.entries[from].after, c)
 }
 
-// apply changes a replica from one content to another, by writing the differing pages as one WAL commit.
+// apply updates a replica to another version of the database. It writes the pages that differ between the two
+// versions as one WAL commit.
 func (w *world) apply(n *node, to, from content) {
 	w.markHealed(n)
 	mask := differing(from, to)
@@ -145,8 +148,8 @@ func (w *world) proceed(n *node, o Observation) {
 	case n.role == candidate && n.log.end == w.target:
 		w.promote(n, o)
 	case n.role == candidate && !w.isAncestor(n.log.end, w.target):
-		// The candidate must catch up to w.target, but its log is not a prefix of the history up to that entry.
-		// Use up its retries, so that stuck ends the candidacy now.
+		// The candidate's log has diverged from the log that it must catch up with, so it cannot become
+		// primary. Use up its retries to end the candidacy now.
 		w.tries = 3
 		w.stuck(n)
 	case n.role == candidate:
@@ -171,8 +174,8 @@ func (w *world) follow(n *node, goal int32) {
 	w.copyFrom(n, c)
 }
 
-// pull extends n's log by one entry on the way to the entry given as goal, and reports whether it did. The new
-// entry must come from the log of another running node.
+// pull copies the next missing log entry to n from another running node, and reports whether it could. The last
+// argument is the entry that n is trying to catch up to.
 func (w *world) pull(n *node, goal int32) bool {
 	if n.log.end == 0 || n.log.end == goal || !w.isAncestor(n.log.end, goal) {
 		return false
@@ -186,8 +189,8 @@ func (w *world) pull(n *node, goal int32) bool {
 	return false
 }
 
-// markHealed clears the flags that tell the invariant checks that the file was replaced or mixed with
-// another. From now on, the file counts as the cluster's database.
+// markHealed records that n's database file is a valid copy of the cluster's database again. The simulation's
+// checks then forget that the file was ever replaced or paired with the wrong WAL.
 func (w *world) markHealed(n *node) {
 	w.files[n.open.file].foreign, w.files[n.open.file].mixed, w.wals[n.open.wal].of, n.unnoticedChange = false, false, n.open.file, false
 }

@@ -7,12 +7,12 @@ type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	// Each of these fields disables one check that a node makes when it inspects its database file:
-	//   - anySalt: the WAL's salt matches the salt recorded in the log.
-	//   - anyFrame: the last logged WAL frame still has its recorded checksum.
-	//   - notBelow: the pages that are already logged are unchanged in the file.
-	//   - markInWAL: the read-only flag is set in the main file as well as in the WAL.
-	//   - keepWAL: the WAL belongs to this file, and not to an earlier file at the same path.
+	// Each of these fields makes a node careless when it inspects its database file:
+	//   - anySalt: accept a WAL whose salt differs from the one in the node's transaction log.
+	//   - anyFrame: accept a WAL whose last replicated frame has a different checksum now.
+	//   - notBelow: do not check the pages of the main file for damage.
+	//   - markInWAL: believe a read-only flag in the WAL, even if the main file lacks it.
+	//   - keepWAL: keep a WAL that belongs to an earlier file at the same path.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
 	// Each of these fields makes a node do something unsafe:
 	//   - dropNameless: close a deleted or replaced database file without saving it in quarantine.
@@ -29,7 +29,8 @@ type rules struct {
 	noRevoke bool
 }
 
-// weakenObservation alters an observation to hide what the disabled rules would have detected.
+// weakenObservation simulates a node that skips the checks that r turns off. It falsifies the matching facts in
+// o, the result of inspecting a database file.
 func (r *rules) weakenObservation(o Observation) Observation {
 	if r.noEarlier && o.Content == EarlierState {
 		o.Content = Differs
@@ -43,7 +44,8 @@ func (r *rules) weakenObservation(o Observation) Observation {
 	return o
 }
 
-// weakenAction returns the action that would be taken without the disabled rules.
+// weakenAction simulates a node that ignores the rules that r turns off. It takes the correct action for a
+// database file, and returns what such a node would do instead.
 func (r *rules) weakenAction(o Observation, a Action) Action {
 	switch {
 	case a == CreatePlaceholder && r.noHold:
@@ -60,5 +62,6 @@ func (r *rules) weakenAction(o Observation, a Action) Action {
 	return a
 }
 
-// cut is a test-only action that truncates the log's tail without quarantining it.
+// cut is a deliberately unsafe action for tests. It drops commits from the end of a node's transaction log
+// without first saving a copy of them.
 const cut Action = -1

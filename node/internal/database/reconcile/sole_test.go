@@ -9,7 +9,9 @@ import (
 // database file, and the pages as the node last logged them.
 type sole struct {
 	file, log content
-	before    []content // Every state that the log has had. The simulation picks old backups from these.
+	// before holds the versions of the database that the node has replicated so far. The simulation uses them
+	// as old backups.
+	before    []content
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
 	committed uint8 // bit set of pages changed by commits that are not logged yet
@@ -44,8 +46,9 @@ func (s *sole) happen(c chooser) {
 }
 
 // capture simulates the primary checking its database file for changes, and returns the action that
-// DecidePrimary chooses. For Capture it logs all pages. For ReportDamage it logs only the pages that commits
-// changed.
+// DecidePrimary chooses. If the action accepts the file, all its pages are copied to the transaction log. If
+// the action reports damage, only the pages that applications wrote are copied, which keeps the damage out of
+// the log.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -71,9 +74,9 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A cluster's only voter never steps down, and accepts its file as the database even if the file was replaced
-// with an older copy. When the node reports disk corruption, it does not log the corrupt pages, so the archive
-// retains their intact versions.
+// A cluster's only voter never steps down. It accepts its file as the database even if the file was replaced
+// with an older copy. When the node reports corrupt pages, it does not replicate them, so the archive retains
+// their intact versions.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

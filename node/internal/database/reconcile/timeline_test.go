@@ -18,8 +18,8 @@ type entry struct {
 type walPosition struct {
 	salt  int32
 	count int // number of commits in the WAL up to this position
-	// id is the unique ID of the last commit up to this position. It stands in for the running checksum of a
-	// real WAL, which also identifies that commit.
+	// id identifies the WAL commit that ends at this position. A real WAL uses its running checksum for that
+	// purpose.
 	id   int32
 	file int
 	boot int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
@@ -70,8 +70,8 @@ func (w *world) inLog(l logFile, e int32) bool {
 	return e != 0 && l.end != 0 && w.isAncestor(e, l.end) && w.entries[e].txid >= w.entries[l.begin].txid
 }
 
-// next returns the log entry that directly follows e in the history of a later entry, which is given as the
-// second argument.
+// next returns the log entry after e. History can fork at a failover, so the second argument names a later
+// entry on the branch to follow.
 func (w *world) next(e, to int32) int32 {
 	for to != 0 && w.entries[to].parent != e {
 		to = w.entries[to].parent

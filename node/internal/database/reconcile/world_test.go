@@ -58,11 +58,11 @@ type counts struct {
 	// gap counts how often a simulation hit a known gap in lsnode's checks: a primary replicated a file that an
 	// operator had swapped in undetectably.
 	gap int
-	// off counts acknowledged commits that are missing from the cluster's final database, apart from those that
-	// the model allows to be lost.
+	// off counts the acknowledged commits that are missing from the cluster's database when a simulation ends.
+	// It excludes excusable losses, such as those caused by a disk fault.
 	off int
-	// needless counts the copies that were quarantined unnecessarily, because the cluster's final database has
-	// all their commits.
+	// needless counts the database files that nodes saved for manual recovery although nothing was lost. All
+	// commits in these files are also in the cluster's final database.
 	needless int
 }
 
@@ -159,7 +159,7 @@ func (w *world) happen(e, id int) {
 		w.counts.events++
 	}
 	// An external event, such as a disk fault or an operator's mistake, can destroy commits. That is not
-	// lsnode's fault, so pass true to exempt the commits that are missing now.
+	// lsnode's fault, so commits that are missing now must not fail the simulation.
 	w.checkCommits(true)
 }
 
@@ -191,8 +191,8 @@ func (w *world) intact(n *node) bool {
 	return is == AtLogEnd || suffices || !f.foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)])
 }
 
-// reaches reports whether replaying logs is enough to bring n's database file up to the log entry given as
-// goal. The replay uses n's own log first, and then the logs of any nodes.
+// reaches reports whether n can catch up to the given log entry without copying a whole database. It must be
+// able to get there by replaying its own transaction log and then those of other nodes.
 func (w *world) reaches(n *node, goal int32) bool {
 	if n.atPath.file < 0 || n.log.end == 0 || w.files[n.atPath.file].garbage || w.files[n.atPath.file].foreign {
 		return false

@@ -45,8 +45,9 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 	return &sql
 }
 
-// The generated SQL restores the quarantined changes that do not conflict, and preserves the cluster's later
-// commits. The cases cover a range of schemas, names and values.
+// Compare generates SQL that recovers the changes that a failover discarded. Running it must preserve the
+// cluster's later commits, and skip changes that conflict with them. The cases cover a range of schemas, names
+// and values.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{

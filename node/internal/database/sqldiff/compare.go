@@ -11,14 +11,16 @@ import (
 
 // Options configures [Compare].
 type Options struct {
-	Limit int  // Maximum number of statements per table, and separately of comments about conflicting rows. The default is 100.
+	// Limit is the maximum number of rows per table that get an SQL statement. The same number of conflicting
+	// rows may be shown in SQL comments. The default is 100.
+	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Branch reconstructs the branch point: the last state that the quarantined copy and the current database
-	// shared. It must write that state to a new database file, named by the path argument. It may take pages
-	// from the file named by the now argument, which is a writable copy of the current database.
+	// Branch reconstructs the last state that the two compared databases shared, so that [Compare] can tell
+	// which of them changed a row. Its first argument names a writable copy of the current database, from which
+	// it may take pages. It must write the shared state to a new database file, named by the second argument.
 	//
-	// If Branch returns false, the branch point is unknown, and the generated SQL does not update or delete
-	// rows. If Branch is nil, the current database serves as the branch point.
+	// If Branch returns false, the shared state is unknown, and Compare generates no updates or deletes. If
+	// Branch is nil, Compare assumes that the current database is the shared state.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -27,26 +29,26 @@ type Options struct {
 
 // Report summarizes the result of a comparison.
 type Report struct {
-	// Schema is the number of schema objects that differ, not counting those that only the cluster is known to
-	// have changed.
+	// Schema is the number of schema objects, such as tables and indexes, that differ between the two
+	// databases. If their last shared state is known, it excludes the cluster's own later changes.
 	Schema   int
 	Tables   []Table // tables that have differing rows or could not be compared
 	Compared int     // number of tables that Compare tried to compare, including those that failed
 }
 
-// Table counts the rows of one table that differ between the quarantined copy and the cluster's current
-// database. If the two databases' common ancestor is known, Table counts only rows that were changed in the
-// quarantined copy.
+// Table summarizes how one table differs between a database copy saved after a failover and the cluster's
+// current database. If their last shared state is known, the counts cover only rows that were changed in the
+// saved copy.
 type Table struct {
-	Name    string
-	Kept    int64 // rows only in the quarantined copy
+	Name string
+	// Kept is the number of rows that exist only in the copy that was kept after the failover.
+	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64
 	LeftOut int64 // differing rows omitted because of Options.Limit
-	// Conflicts counts the quarantined row changes that cannot be reapplied because they conflict with the
-	// current database. Without a common ancestor of the table, conflicting edits cannot be recognized.
-	// Conflicts then counts only the generated statements that were discarded, for example for violating a
-	// constraint.
+	// Conflicts is the number of row changes that cannot be recovered because they clash with the current
+	// database. For example, the cluster changed the same row, or the change would violate a constraint.
+	// Changes to the same row are counted only if the table's state before the databases diverged is known.
 	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
@@ -54,13 +56,12 @@ type Table struct {
 // Equal reports whether the comparison was complete and found no differences.
 func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 
-// Compare writes the differences between two databases to out. It takes the path of the quarantined copy (kept)
-// and the path of the current database (now). The quarantined copy must not change during the call. The package
-// comment describes the output.
+// Compare generates SQL that recovers commits discarded by a failover, and writes it to out. The first path
+// names the saved database copy that has those commits; it must not change during the call. The second path
+// names the current database. The package comment describes the output.
 //
-// A table that cannot be compared is listed in the report and does not affect the others. Compare returns an
-// error if a database cannot be read or copied, Options.Branch fails, the trial run of the statements cannot be
-// completed, out cannot be written, or ctx is done.
+// If a single table cannot be compared, Compare lists it in the report and continues with the others. Other
+// failures, such as an unreadable database, make it return an error.
 func Compare(ctx context.Context, kept, now string, out Out, o Options) (report Report, err error) {
 	o.Limit = cmp.Or(o.Limit, 100)
 	if o.Dir == "" && os.Getenv("TMPDIR") == "" {
@@ -105,8 +106,8 @@ type comparison struct {
 	kept, branch, now *side
 	out               Out
 	limit             int
-	// branchUnknown is set if Options.Branch could not reconstruct the last common state of the quarantined
-	// copy and the current database.
+	// branchUnknown is set if the attempt to reconstruct the last shared state of the two compared databases
+	// failed.
 	branchUnknown bool
 
 	schema   int
@@ -114,8 +115,9 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// taken holds the keys that a restored row must not reference through a foreign key. Either the current
-	// database uses the key for an unrelated row, or the insert of the key's own row was skipped.
+	// taken holds the keys of rows that cannot be recovered, for example because the current database uses the
+	// same key for an unrelated row. A row whose foreign key refers to one of them is skipped too, because it
+	// would get the wrong parent or none.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }

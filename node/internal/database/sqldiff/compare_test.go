@@ -21,8 +21,8 @@ func sqlite(t *testing.T, path, sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// pair creates two databases and returns their paths. It runs the first SQL argument on both, the second
-// only on the quarantined copy, and the third only on the current database.
+// pair creates two databases to compare, and returns their paths. Both start from the same SQL script. Each
+// then runs a script of its own, which makes them diverge.
 func pair(t *testing.T, both, kept, now string) (keptPath, nowPath string) {
 	t.Helper()
 	if _, err := exec.LookPath("sqlite3"); err != nil {
@@ -111,8 +111,8 @@ func TestEqualDatabases(t *testing.T) {
 	}
 }
 
-// Differing rows beyond Options.Limit get no statement, and are counted in Table.LeftOut. The two databases use
-// different text encodings, which must not count as a difference.
+// Compare generates SQL for at most Options.Limit differing rows, and counts the rest in Table.LeftOut. The two
+// databases use different text encodings, which must not count as a difference.
 func TestLimitCountsTheRest(t *testing.T) {
 	dir := t.TempDir()
 	kept, now := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")

@@ -1,25 +1,32 @@
-// Package sqldiff expresses the commits in a quarantined database as SQL that reapplies them to the cluster's
-// database. A quarantined database is a copy that holds commits that a failover left behind. With the SQL, an
-// operator can review and recover those commits. The package compares three states, of which the branch point
-// is the last one that the copy and the cluster shared:
+// Package sqldiff generates SQL with which an operator can review and recover commits that a failover
+// discarded. Those commits are in a saved copy of the database, called the quarantined copy.
+//
+// The package compares three states: the quarantined copy, the cluster's current database, and the branch
+// point. The branch point is the last state that the other two shared.
 //
 //	branch point ──┬──▶ quarantined copy    inserts, updates and deletes to recover
 //	               └──▶ current database    row unchanged since: emit a statement
 //	                                        row changed too: emit both versions as a comment
 //
-// The statements therefore do not target rows that the cluster changed later. If the branch point is unknown, a
-// change cannot be attributed to the copy or to the cluster. The SQL then inserts the rows that the current
-// database lacks, and other differing rows become comments. A caller may also treat the current database as the
-// branch point; the statements then bring its rows in line with the quarantined copy. In the code, a row's
-// three versions are called was (branch point), kept (quarantined copy) and now (current database).
+// The statements therefore do not target rows that the cluster changed later. In the code, a row's three
+// versions are called was (branch point), kept (quarantined copy) and now (current database).
+//
+// If the branch point is unknown, there is no telling which side changed a row. The SQL then inserts the rows
+// that the current database lacks, and other differing rows become comments.
+//
+// A caller can also ask for a plain two-way comparison, by leaving [Options.Branch] nil. The SQL then makes the
+// current rows match the quarantined copy, which undoes the cluster's later changes.
 //
 // The SQL is one transaction for the sqlite3 shell or any other client. The package first tries the SQL on a
 // copy of the current database, and turns a statement that violates a constraint into a comment. A statement
 // also becomes a comment if its foreign key would point to the wrong row, because the cluster has reused the
-// parent's key. Deletes run before updates and inserts, to free unique values. Triggers are dropped for the
-// duration, because their effects are already among the rows. Triggers that maintain a virtual table, such as a
-// full-text index, stay active. Updates and deletes match on the old values that they replace, so they do
-// nothing if those values have changed in the meantime.
+// parent's key.
+//
+// Deletes run before updates and inserts, to free unique values. Updates and deletes match on the old values
+// that they replace, so they do nothing if those values have changed in the meantime.
+//
+// Triggers are dropped while the SQL runs, because their effects are already among the rows. Triggers that
+// maintain a virtual table, such as a full-text index, stay active.
 //
 // Rows are matched by the declared primary key, or by rowid if there is no key or it does not identify rows.
 // Values are compared by storage class and content. The comparison skips generated columns, virtual tables and

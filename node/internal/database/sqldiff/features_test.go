@@ -30,8 +30,8 @@ func TestSearchAndMathFunctions(t *testing.T) {
 	}
 }
 
-// The generated SQL creates an FTS5 table that only the quarantined copy has, even if the table's tokenizer
-// exists only in the application.
+// If a failover discarded the creation of an FTS5 table, Compare generates SQL that creates the table again.
+// That must work even if the table uses a custom tokenizer that only the application has.
 func TestApplicationTokenizer(t *testing.T) {
 	t.Parallel()
 	const create = "CREATE VIRTUAL TABLE f USING fts5(v, tokenize=own)"

@@ -154,7 +154,9 @@ func same(a, b any) bool {
 		w, ok := b.(float64)
 		return ok && math.Float64bits(v) == math.Float64bits(w)
 	}
-	return a == b // This comparison cannot panic even if b is a []byte, because a then has a different type.
+	// Go's == panics if both values are slices. That cannot happen here, because the case in which a is a
+	// []byte is handled above.
+	return a == b
 }
 
 // sameRow reports whether two rows are equal or both nil.

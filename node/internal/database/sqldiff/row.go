@@ -14,7 +14,8 @@ import (
 // their last common state (was). A version is nil if the row does not exist there.
 func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
-		return // the current database already has the same change
+		// The row is identical in the saved copy and the current database, so there is nothing to recover.
+		return
 	}
 	f := t.stats
 	switch {
@@ -25,8 +26,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// If both databases inserted into a table without a primary key, unrelated rows can have the same rowid.
-	// The quarantined row is then inserted with a new rowid.
+	// In a table without a primary key, the saved copy and the current database may have given the same rowid
+	// to unrelated new rows. In that case, insert the saved copy's row under a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
 	// A delete also removes the values of columns that were not compared, which the cluster may have written.
@@ -61,7 +62,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	t.steps = append(t.steps, s)
 }
 
-// reportConflict emits a comment that shows the versions of a row that cannot be restored safely.
+// reportConflict handles a row that cannot be recovered safely. Instead of a statement, it emits an SQL comment
+// that shows the row's values for an operator to review.
 func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 	if !t.baseUnknown {
 		t.stats.Conflicts++
@@ -101,8 +103,8 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 // reference identifies a row by table and key, as a foreign key does.
 type reference struct{ table, key string }
 
-// row returns the reference to the row with the given key, or the zero value if the key is composite or an
-// implicit rowid.
+// row returns the table name and key value by which a foreign key would refer to a row of this table. It
+// returns the zero value if the key is composite or an implicit rowid.
 func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {
 		return reference{}

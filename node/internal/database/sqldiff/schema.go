@@ -35,10 +35,11 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas compares the schema of the quarantined copy (saved after a failover) with that of the
-// cluster's current database. It generates a CREATE statement for each object that is new in the copy and
-// missing from the current database. Other differences become SQL comments. If the two databases' common
-// ancestor is known, differences that the cluster alone caused are ignored.
+// compareSchemas looks for schema changes to recover from the database copy that was saved after a failover. An
+// object that is new in the copy and missing from the current database gets a CREATE statement. Other
+// differences become SQL comments.
+//
+// If the last shared state of the two databases is known, the cluster's own later changes are ignored.
 func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)

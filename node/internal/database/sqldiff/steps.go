@@ -92,8 +92,8 @@ func (t *trial) run(ctx context.Context) error {
 		return err
 	}
 	for _, o := range t.now.schema {
-		// Drop all triggers for the trial run. One that maintains a virtual table may need an SQLite module
-		// that lsnode lacks.
+		// The generated SQL is tested here on a scratch copy of the database. Drop that copy's triggers,
+		// because a trigger that maintains a virtual table may need an SQLite module that lsnode lacks.
 		if o.kind != "trigger" {
 			continue
 		}
@@ -253,8 +253,8 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	// Disable foreign keys, so that a reapplied delete cannot cascade to child rows that the cluster has added
-	// since the failover.
+	// The SQL may delete a parent row to which the cluster has added child rows since the failover. Disable
+	// foreign keys, so that the delete does not cascade to them.
 	if c.mayHaveForeignKeys() {
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}

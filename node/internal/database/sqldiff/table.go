@@ -15,16 +15,16 @@ type tableDiff struct {
 	stats   *Table
 	key     []string // columns that identify a row, quoted as needed
 	columns []string // columns to compare
-	// Set if rows are matched by implicit rowid. Unrelated new rows in the two databases may then have the
-	// same key.
+	// implicitRowid is set if rows are matched by rowid for lack of a usable primary key. Each compared
+	// database assigns rowids on its own, so two new rows with the same rowid may be unrelated.
 	implicitRowid bool
-	// Set if the compared columns include all columns that the table has now. Only then can a row be deleted
-	// and reinserted without losing values.
+	// allColumns is set if the comparison covers every column of the current table. Only then may a failed
+	// update be retried as a delete and an insert, because the insert sets only the compared columns.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
-	// baseUnknown is set if differences in the table cannot be attributed to the quarantined copy or to the
-	// current database. Either their last common state is unknown, or each created the table independently
-	// after that state.
+	// baseUnknown is set if there is no shared earlier version of the table, which would show which of the
+	// compared databases changed a row. Either that version could not be reconstructed, or the table was
+	// created after the databases diverged.
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is needed only if the table is compared in
 	// three versions: the quarantined copy, the current database, and their common ancestor. Otherwise it is
@@ -36,8 +36,8 @@ type tableDiff struct {
 	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
-	// comments counts the differing rows that can only be reported in an SQL comment, including rows omitted
-	// because of Options.Limit.
+	// comments counts the rows that are unsafe to change automatically, and so get an SQL comment instead of a
+	// statement. It includes rows omitted because of Options.Limit.
 	comments int
 }
 
@@ -127,9 +127,9 @@ func common(a, b []string) (both []string) {
 	return both
 }
 
-// chooseKey selects the key by which rows are matched. It uses the declared primary key if that key is the
-// same, and identifies rows, in every compared database. Otherwise it uses the rowid, or fails if there is
-// none.
+// chooseKey selects the key by which rows are matched across the compared databases. It prefers the declared
+// primary key. If the databases declare different keys or none, or a key contains NULL, it uses the rowid. It
+// fails if neither is usable.
 func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	rowids, useful := true, len(all[0].primary) > 0
 	for _, of := range all {
@@ -158,8 +158,8 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	return nil
 }
 
-// insertAll generates inserts for the rows of a table that exists only in the quarantined copy, up to
-// Options.Limit.
+// insertAll handles a table that is new in the database copy that was saved after a failover. It generates an
+// INSERT for each row, up to Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -255,9 +255,9 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey finds the rows that differ between two versions of a table, by looking up each version's rows in the
-// other by primary key. The kept argument is the version to recover changes from, and the before argument is
-// the baseline.
+// byKey finds the rows that differ between two versions of a table. It scans each version and looks up its rows
+// in the other by primary key. The second version is the baseline: differences count as changes made in the
+// first.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -310,9 +310,9 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow compares a row's version in the quarantined copy (kept) with its baseline version (was). A version
-// is nil if the row does not exist there. If the two differ, compareRow finds the row's current version and
-// decides whether the change can be reapplied.
+// compareRow checks whether a row was changed in the database copy that was saved after a failover. If so, it
+// decides whether the change can be applied to the current database. The last two arguments are the row in that
+// copy and the row before the change. Either is nil if the row does not exist there.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Throttle sleeps in proportion to the duration of the poll, up to MaxThrottle.
+// Throttle is told how long some work took, and sleeps nine times as long, up to MaxThrottle.
 func TestRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for took, want := range map[time.Duration]time.Duration{

@@ -24,8 +24,8 @@ type Group[T any] struct {
 	next *run[T]
 	// last is the batch of callers whose work started most recently, or nil. Guarded by mu.
 	last *run[T]
-	// failedGathers counts how many times in a row the Group delayed a batch for more callers and too few
-	// arrived, up to maxFailedGathers. Guarded by mu.
+	// failedGathers counts consecutive failed attempts to enlarge a batch by waiting for more callers. It is
+	// capped at maxFailedGathers. Guarded by mu.
 	failedGathers int
 	// skipGathers is the number of upcoming batches that start without waiting for more callers, because recent
 	// waits were in vain. Guarded by mu.
@@ -42,30 +42,29 @@ type run[T any] struct {
 	started time.Time // when the batch's work started
 	done    chan struct{}
 	ended   time.Time // this and the following fields are valid once done is closed
-	// demand is the number of callers inside Do when this batch's work ended: those in this batch plus those
-	// waiting in the next one.
+	// demand estimates how many callers the next batch can expect. It is the size of this batch plus the number
+	// of callers that were queued behind it when its work ended.
 	demand int
 	result T
 	err    error
 }
 
 const (
-	// maxGather limits how long a batch waits for more callers. Without the limit, the wait could last as long
-	// as the previous batch took. That batch may have been slow because of an outage, and its callers may have
-	// given up.
+	// maxGather limits how long a batch waits for more callers. The wait is normally based on how long the
+	// previous batch took. After an outage, that would be far too long, and the awaited callers may have given
+	// up.
 	maxGather = 10 * time.Millisecond
-	// maxFailedGathers caps the backoff that applies when delaying a batch attracts too few additional callers.
-	// After n such delays in a row, the next 2^n-1 batches start without a delay. This constant is the largest
-	// n.
+	// maxFailedGathers caps an exponential backoff. A batch may wait for more callers, and too few may come.
+	// After n such failures in a row, the next 2^n-1 batches start without waiting. This constant is the
+	// largest n.
 	maxFailedGathers = 6
 )
 
-// Do runs the work function once for a whole batch of concurrent callers, and returns the result to each of
-// them. The first caller in the batch runs its own function, and the others wait. The work always starts after
-// the call to Do, so the result is never older than the call.
+// Do groups concurrent callers into a batch, runs the work once, and returns the result to all of them. Each
+// caller passes a work function, but only that of the batch's first caller runs. It starts after every caller
+// in the batch has called Do, so the result is never older than the call.
 //
-// The other callers return ctx's error if their ctx is canceled while they wait. The first caller ignores its
-// ctx.
+// The first caller ignores its ctx. The others return ctx's error if their ctx is canceled while they wait.
 func (s *Group[T]) Do(ctx context.Context, work func() (T, error)) (T, error) {
 	current, previous, leads := s.join()
 	if leads {
@@ -105,7 +104,7 @@ func (s *Group[T]) join() (current, previous *run[T], leads bool) {
 }
 
 // finish marks a batch's work as done, which wakes its callers and lets the next batch start. It first records
-// the number of callers in this batch and the next, which the next batch uses to decide how many to wait for.
+// how many callers are waiting in total, so that the next batch knows how many to expect.
 func (s *Group[T]) finish(current *run[T]) {
 	s.mu.Lock()
 	current.demand = current.callers
@@ -118,11 +117,13 @@ func (s *Group[T]) finish(current *run[T]) {
 }
 
 // gather delays the start of the current batch, so that the previous batch's callers can call Do again and
-// join. It waits until the batch has as many callers as both batches had together when the previous one ended.
+// join. For example, if the previous batch served five callers while three more queued up, gather waits until
+// the current batch has eight.
 //
 // The delay is at most maxGather. It is also no longer than the previous batch took, because a caller that
-// misses this batch would wait about that long for the next. If fewer than half of the awaited callers arrive,
-// later batches skip the delay, with exponential backoff.
+// misses this batch would wait about that long for the next.
+//
+// If fewer than half of the missing callers arrive, later batches skip the delay, with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
 	wait := min(previous.ended.Sub(previous.started), maxGather) - time.Since(previous.ended)
 	half, worthwhile := s.planGather(current, previous)
@@ -145,9 +146,9 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather reports whether the current batch should wait for more callers before it starts. If so, it stores
-// the desired number of callers in current.target. The first result is the batch size at which the wait counts
-// as a success: halfway between the present size and the desired one.
+// planGather decides whether the current batch should wait for more callers before it starts. If so, it stores
+// the desired batch size in current.target and returns true. The wait counts as a success if half of the
+// missing callers arrive, and the integer result is the batch size at that point.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,8 +160,9 @@ func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile b
 	return (current.callers + previous.demand + 1) / 2, true
 }
 
-// await waits for this batch's work to end, and reports whether it did. A nonzero overlap argument is a time
-// limit, measured from the start of the work, after which await gives up.
+// await waits for this batch's work to end, so that the next batch can start. If the argument is nonzero, await
+// gives up once the work has run for that long, which lets the two batches overlap. It returns true if the work
+// has ended.
 func (r *run[T]) await(overlap time.Duration) bool {
 	select {
 	case <-r.done:
