@@ -120,8 +120,9 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened reports whether this node is primary and has enabled writes on every database that is expected to
-// become writable. Once true, it stays true for the term, even if a database is added.
+// Opened reports whether this node is primary and has finished making its databases writable. It does not wait
+// for files that lsnode refuses to replicate. Once true, the result stays true for the term, even if a database
+// is added.
 func (r *Roles) Opened() bool {
 	t := r.session.Load()
 	if t == nil {

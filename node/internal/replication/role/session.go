@@ -20,22 +20,24 @@ type Session struct {
 	Leaving atomic.Bool
 	First   *FirstWrite
 
-	opened atomic.Bool // Set once Roles.Opened has found the databases writable in this term.
+	// opened records that this primary has finished making its databases writable. It stays set for the term.
+	opened atomic.Bool
 }
 
 // FirstWrite records when the first application commit of a term was captured.
 type FirstWrite struct {
 	done atomic.Bool
 	// At is the time at which the term's first commit was captured. Read it only after Captured is closed.
-	At       time.Time
-	Captured chan struct{} // closed at the first commit
+	At time.Time
+	// Captured is closed once lsnode has read the first application commit of this term as primary.
+	Captured chan struct{}
 }
 
 // NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
-// Record stores the current time as that of the term's first commit, and closes f.Captured. Only the first call
-// has an effect.
+// Record notes that the first commit of this term as primary has just been captured. It saves the current time
+// and wakes the goroutines that are waiting for that commit. Later calls do nothing.
 func (f *FirstWrite) Record() {
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return

@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// repairAttempts limits how often a repair is tried before the damage is left to the next check. With
-// backoff, the attempts take about half a minute.
+// repairAttempts is how many times one integrity check tries to repair a damaged database file before it gives
+// up. With backoff, the attempts take about half a minute.
 const repairAttempts = 20
 
 // Check reads a database's file and tries to repair any damaged pages. It returns the damage found. The

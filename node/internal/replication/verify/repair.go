@@ -26,7 +26,8 @@ type pagesResponse struct {
 	Pages map[uint32][]byte `json:"pages"` // By page number. Omits pages that do not exist or would exceed maxPagesBytes.
 }
 
-// errSole reports that a primary's file cannot be repaired because no other node can take over.
+// errSole reports that a damaged file on the primary cannot be repaired. A primary must become a follower
+// before its file is repaired, but no other node can take over its role.
 var errSole = errors.New("no other node can take over as primary and repair this node's file; " +
 	"run lsnode rollback to restore the database from the archive")
 

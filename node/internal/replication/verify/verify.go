@@ -77,12 +77,13 @@ type verifyRequest struct {
 // verifyResponse is one node's state of a database.
 type verifyResponse struct {
 	Done bool `json:"done"`
-	// Position is the last position in the node's log that is at or before the requested one. If the log does
-	// not reach back that far, the node cannot check, and echoes the requested position.
+	// Position shows whether the node has the commit that the primary asked it to verify. It is the last
+	// position in the node's transaction log at or before that commit. If the log starts after that commit,
+	// Position repeats the primary's position.
 	Position string `json:"position"`
 	// Sums is the combined checksum of all pages of the node's replica.
 	Sums string `json:"sums"`
-	// At is the position of the node's replica when its page checksums were combined.
+	// At is the position of the node's replica when the whole-database checksum in Sums was computed.
 	At       string            `json:"at"`
 	Pages    uint32            `json:"pages"` // number of pages read from disk
 	Damaged  int               `json:"damaged"`
@@ -102,8 +103,9 @@ type deepCheck struct {
 	response verifyResponse // valid once done is closed
 }
 
-// Verify compares each node's replica of a database with the primary's current position. If deep is true,
-// each node also reads all pages from disk and repairs any damage. It implements [api.Backend].
+// Verify checks that each node's copy of a database matches the primary's, by comparing positions and
+// checksums. If deep is true, each node also reads all pages from disk and tries to repair any damage. It
+// implements [api.Backend].
 func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {
 	verified := api.Verified{Database: name}
 	if _, err := v.Roles.Serving(ctx); err != nil {
@@ -142,9 +144,9 @@ func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Veri
 	return verified, nil
 }
 
-// verifyOn sends the request to one node, which may be this one, and repeats it until the node has finished. It
-// then compares the response with pos. The bool result is false for a read replica that does not replicate the
-// database.
+// verifyOn asks one node to verify its copy of a database, and polls until the result is ready. It then
+// compares the result with pos, the primary's position. It returns false if the node is a read replica that
+// does not replicate this database.
 func (v *Verifier) verifyOn(ctx context.Context, id string, request verifyRequest,
 	pos walstream.Position) (found api.VerifiedNode, replicates bool) {
 	var resp verifyResponse
@@ -236,9 +238,9 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
-		// The log does not reach back to the requested position, for example because a repair restarted it.
-		// That is no sign of damage, so report the position as matching. The caller still verifies the file's
-		// current checksum.
+		// This node's transaction log starts after the position that the primary asked about, as can happen
+		// after a repair. A short log is no sign of damage, so respond with the primary's own position. The
+		// primary still verifies the replica's current checksum.
 		at = goal
 	}
 	resp.Position = at.String()

@@ -42,8 +42,8 @@ func (r *request) batch(b *hrana.Batch) (*hrana.BatchResult, error) {
 // maxDepth limits the nesting of batch conditions.
 const maxDepth = 100
 
-// evalCondition evaluates the condition c of a batch step against the results so far. The argument named before
-// is the index of that step. The condition may refer only to steps with a lower index.
+// evalCondition reports whether a statement in a batch should run, given its condition c and the results so
+// far. A condition that tests the result of the statement itself, or of a later statement, is an error.
 func (r *request) evalCondition(c *hrana.Condition, results *hrana.BatchResult, before, depth int) (bool, error) {
 	if c == nil {
 		return true, nil
@@ -82,9 +82,9 @@ func badCondition(step int) error {
 		Message: fmt.Sprintf("the condition of step %d is unknown, is nested too deeply, or refers to a later step", step)}
 }
 
-// sequence runs the statements of a script until one fails. If q.WantRows is set, it returns a result for each
-// statement that ran, and reports a failed statement in those results. errNeedsPrimary is always returned as an
-// error.
+// sequence runs the statements of a script until one fails. If the client asked for rows, sequence returns one
+// result per statement, and a failure becomes the last result. If the script must run on the primary instead,
+// sequence returns errNeedsPrimary and no results.
 func (r *request) sequence(q *hrana.Request) (any, error) {
 	sql, err := r.text(q.SQL, q.SQLID)
 	if err != nil {

@@ -143,8 +143,9 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// ownChanges makes the SQL function changes() report this connection's own count from now on, instead of the
-// count restored from the client's session. Call it after an INSERT, UPDATE or DELETE, even if no row changed.
+// ownChanges makes the SQL function changes() return SQLite's own count again. Clients share pooled
+// connections, so changes() at first returns a count saved from the client's previous request. Call ownChanges
+// after an INSERT, UPDATE or DELETE, even if no row changed.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
 // restore loads a client's session (counters and pragma settings) into the connection, replacing the previous
@@ -156,8 +157,8 @@ func (c *conn) restore(s session) error {
 		return nil
 	}
 	_, deferred := s.settings[deferForeignKeys]
-	// Check the schema before setting defer_foreign_keys. The check runs a transaction, whose end resets the
-	// pragma.
+	// SQLite resets defer_foreign_keys whenever a transaction ends. Refreshing the cached schema runs a short
+	// transaction, so refresh it now, before the pragma is set.
 	if deferred {
 		c.checkSchema()
 	}
@@ -229,8 +230,9 @@ func (c *conn) unlimit() (expired bool) {
 	return c.c.expired != 0
 }
 
-// watch interrupts the statements that run under [conn.limit] once ctx is canceled. After stop has returned,
-// ctx no longer affects the connection, which may then be closed or given to another client.
+// watch interrupts the connection's running statement when ctx is canceled. Only statements with a time limit
+// can be interrupted. After stop has returned, ctx no longer affects the connection, which may then be closed
+// or given to another client.
 func (c *conn) watch(ctx context.Context) (stop func()) {
 	canceled, done := (*int32)(unsafe.Pointer(&c.c.canceled)), make(chan struct{})
 	unwatch := context.AfterFunc(ctx, func() {

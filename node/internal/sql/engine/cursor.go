@@ -18,9 +18,9 @@ type Cursor interface {
 	Stream() io.Writer
 }
 
-// flushSize is the number of bytes that a streaming cursor collects before it writes them. It is below
-// freeResponse, so that a cursor with small rows rarely has to reserve from the memory budget that responses
-// share.
+// flushSize is how many bytes of rows a streamed response buffers before it sends them. Each response may use
+// freeResponse bytes without drawing on the server's shared memory budget. Flushing earlier usually keeps a
+// stream of small rows within that allowance.
 const flushSize = freeResponse * 3 / 4
 
 // cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
@@ -78,9 +78,11 @@ func (c *cursor) flush() error {
 // errStalled aborts a statement or a dump whose time ran out while the client was not reading the response.
 var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while waiting for the client to read"}
 
-// flushRows sends a streaming cursor's buffered lines once they reach flushSize. If the client has not read
-// them by the deadline, flushRows resets s, rolls back any open transaction and returns errStalled. Otherwise
-// a stalled client could block writers or keep the WAL from being reset.
+// flushRows sends the buffered rows of a streamed response once they reach flushSize.
+//
+// A client that stops reading could block writers or keep the WAL from being reset. If the send is still
+// blocked at the deadline, flushRows therefore ends the statement and rolls back any open transaction. It then
+// returns errStalled when the send ends.
 func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	if !r.cursor.streaming() || r.cursor.buffer.Len() < flushSize {
 		return nil
@@ -111,8 +113,8 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	// A connection that the client retains outside a transaction may be writable. An SQL function in a query
-	// could then commit a change, and a streamed response cannot report a commit.
+	// Do not stream if the client has kept a connection outside a transaction. That connection may be writable,
+	// so an SQL function in a query could commit a change. A streamed response has no way to report a commit.
 	if r.conn != nil && !r.inTransaction() {
 		return false
 	}
@@ -144,8 +146,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 		return errBusy
 	}
 	done := s.markStreaming(r.id)
-	// A switchover waits for active requests, and a cursor can stream for a long time. Do not count the cursor
-	// as active unless it continues an open transaction.
+	// A switchover waits for all active requests, and streaming rows can take a long time, so stop counting
+	// this request as active. A request inside a transaction stays counted, because the switchover must let
+	// open transactions finish.
 	if !r.oldTxn {
 		s.addActive(-1)
 		defer s.addActive(1)
@@ -166,9 +169,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	return nil
 }
 
-// markStreaming makes new requests for the stream (client session) with the given ID wait until the returned
-// function is called. The first line of a cursor response has the token for the next request. The client can
-// therefore send that request while the cursor is still using the stream.
+// markStreaming marks the client session with the given ID as busy streaming rows. A client can send its next
+// request before it has received all rows. That request waits until done is called, so that the two requests do
+// not use the session concurrently.
 func (s *Server) markStreaming(id string) (done func()) {
 	if id == "" {
 		return func() {}

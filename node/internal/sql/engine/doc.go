@@ -9,18 +9,21 @@
 //
 // # Streams
 //
-// The Hrana protocol groups a client's requests into a stream, which behaves like one connection. The client
-// sends requests in lists called pipelines. Each response carries a token, the baton, that the client sends
-// with its next pipeline. The baton holds the stream's session: its pragmas, last rowid and change counts, and
-// whether a transaction is open. Any node can therefore continue a stream or report that its transaction was
-// lost. The server retains a stream between pipelines only for an open transaction, a lost one, stored SQL or
-// temporary objects.
+// Clients speak Hrana, libSQL's protocol for SQL over HTTP. Hrana groups a client's requests into a stream,
+// which behaves like one connection. The client sends requests in lists called pipelines.
+//
+// Each response carries a token, the baton, that the client sends with its next pipeline. The baton holds the
+// stream's session: its pragmas, last rowid and change counts, and whether a transaction is open. Any node can
+// therefore continue a stream, or tell the client that its transaction no longer exists.
+//
+// Between pipelines, the server keeps a stream in memory only if the baton is not enough. That is the case if
+// the client has an open or aborted transaction, SQL text saved for reuse, or temporary objects.
 //
 // # Connections
 //
-// A request borrows a connection from the pool, which also keeps prepared statements, and loads the session
-// into it. The pool compares the identity of the database's files each time, so it needs no notice when they
-// are replaced. Followers and clients without write permission get connections that were opened read-only.
+// A request borrows a connection from the pool and loads the session into it. Pooled connections keep their
+// prepared statements. Before it lends a connection, the pool checks whether the database's files were
+// replaced. Followers and clients without write permission get connections that were opened read-only.
 //
 // # Scheduling and memory
 //
@@ -35,10 +38,11 @@
 //   - A follower never writes. If a statement would write or cannot be prepared there, the pipeline is
 //     abandoned and the node runs all of it on the primary. The statement fails instead if the pipeline cannot
 //     be repeated, or if the client has no permission for the write.
-//   - If a timeout or SQLite ends a transaction, the stream rejects writes and COMMIT until the client
-//     acknowledges the loss. Otherwise the remaining statements would be committed one by one.
-//   - Actions, pragmas and virtual table modules are checked against allowlists, so that an SQLite upgrade
-//     exposes no new ones. Functions use a denylist, which a test guards.
+//   - A timeout or an SQLite error can abort a transaction. The stream then rejects writes until the client
+//     ends that transaction too, usually with ROLLBACK. Otherwise the remaining statements would be committed
+//     one by one.
+//   - Kinds of SQL operation, pragmas and virtual table modules are checked against allowlists, so that an
+//     SQLite upgrade exposes no new ones. Functions use a denylist, which a test guards.
 //
 // The package does not contact other nodes, and does not wait for durability on a quorum.
 package engine

@@ -37,8 +37,9 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone calls the run callback, which executes the DROP TABLE statement s. It returns an error if the
-// statement may have changed the rows of another table.
+// dropAlone executes the DROP TABLE statement s by calling run. With foreign keys enforced, a drop can change
+// other tables, for example through ON DELETE CASCADE. dropAlone returns an error unless it can rule out such
+// changes.
 func dropAlone(s *stmt, run func() error) error {
 	c := s.c
 	before := c.total()
@@ -46,13 +47,13 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	changed := c.total() - before
-	// The total includes rows changed by foreign key actions, and changes() excludes them. If the two counts
-	// are equal, no such action changed a row.
+	// SQLite's total_changes() counts rows changed by foreign key actions such as ON DELETE CASCADE, but
+	// changes() does not. If both report the same number for the drop, no such action changed a row.
 	if changed == c.changes() {
 		return nil
 	}
-	// Some rows were changed by foreign key actions. If the table refers to itself, they may all be the table's
-	// own rows. To check that, undo the drop and compare the table's row count with the number of changes.
+	// Foreign key actions changed some rows. That is harmless if the table refers to itself and those rows were
+	// its own. To find out, undo the drop and compare the table's row count with the number of changes.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
@@ -61,8 +62,9 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	alone := changed <= rows
-	// More changes than rows do not prove that another table changed. In a table that refers to itself, ON
-	// DELETE SET NULL can update a row before it is deleted, which counts as two changes.
+	// The drop may have made more changes than the table has rows, and yet have touched no other table. In a
+	// table that refers to itself, ON DELETE SET NULL can update a row that is then deleted, which counts
+	// twice. So check directly whether other tables can be affected.
 	if !alone {
 		if alone, err = isolated(c, s.dropped); err != nil {
 			return err
@@ -79,9 +81,9 @@ func dropAlone(s *stmt, run func() error) error {
 		s.dropped, s.alsoWrites)}
 }
 
-// isolated reports whether deleting the rows of table certainly changes no other table. The table must have no
-// triggers, and the connection no temporary objects. In addition, no row of another table may refer to the
-// table through a foreign key that has an action.
+// isolated reports whether the rows of a table can be deleted without changing any other table. It returns
+// false if another table has a row that refers to this table through a foreign key with an action, such as
+// CASCADE. To be safe, it also returns false if the table has triggers or the connection has temporary objects.
 func isolated(c *conn, table string) (bool, error) {
 	name := quote(table, "'") + " COLLATE NOCASE"
 	triggers, err := c.queryInt("SELECT count(*) FROM main.sqlite_schema WHERE type = 'trigger' AND tbl_name = " + name)

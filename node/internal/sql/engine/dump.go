@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/sql/worker"
 )
 
-// streamDump writes the database to rows as SQL text, within the time limit of a read transaction. It returns
-// an error only if nothing was written. After a later failure, the text lacks the final COMMIT.
+// streamDump sends the client an SQL dump of the database, within the time limit of a read transaction. It
+// returns an error only if nothing was sent. If the dump fails partway, its text lacks the final COMMIT.
 func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) error {
 	r := &request{stream: &stream{path: t.Path}, server: s, ctx: ctx, task: t}
 	if !r.trySlot(s.dumps) {
@@ -21,8 +21,9 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	}
 	defer r.releaseSlot()
 	out := new(deadlineWriter)
-	// Wait for a blocked write before returning. This call runs after the deferred disconnect below, so the
-	// read snapshot is not held during the wait.
+	// If the client stops reading, a write to it may still be blocked in the background when the dump ends.
+	// Wait for that write before returning. Defer the wait first, so that it runs last, after the database
+	// connection has been released.
 	defer out.pending.Wait()
 	if err := r.connect(false); err != nil {
 		return err
@@ -48,10 +49,12 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 // receive the SQL comment that reports the timeout.
 const stallGrace = 100 * time.Millisecond
 
-// deadlineWriter returns errStalled from a Write that is still blocked after the deadline. A client that has
-// stopped reading therefore cannot keep the WAL from being reset. The blocked write continues in the
-// background, so the caller must not write again. The caller must also call pending.Wait before it uses the
-// underlying writer.
+// deadlineWriter stops waiting for a client that does not read. If a Write is still blocked after the deadline,
+// it returns errStalled. The dump can then end its read transaction, which would otherwise keep the WAL from
+// being reset.
+//
+// The blocked write continues in the background, so do not call Write again. Wait on the pending field before
+// using the underlying writer.
 type deadlineWriter struct {
 	to       io.Writer
 	deadline time.Time

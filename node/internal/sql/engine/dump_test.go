@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// A dump completes although SQLite's authorizer callback checks its queries. It preserves text that is not
-// UTF-8.
+// A dump runs under the same restrictions as a client's SQL, and none of its queries is refused. The dump
+// includes a virtual table's internal tables, and preserves text that is not UTF-8.
 func TestDump(t *testing.T) {
 	c := newClient(t)
 	c.cursor("CREATE TABLE raw(k TEXT PRIMARY KEY)", "INSERT INTO raw VALUES(CAST(x'e9' AS TEXT))",

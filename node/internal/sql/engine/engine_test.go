@@ -132,8 +132,8 @@ func TestValuesAsTheyAre(t *testing.T) {
 	}
 }
 
-// A follower serves reads. For writes, open transactions that may write, and statements that it cannot
-// prepare, it returns errNeedsPrimary and commits nothing.
+// A follower serves reads itself. It returns errNeedsPrimary, and commits nothing, if a request writes or
+// leaves open a transaction that may write. It does the same for a statement that it cannot prepare.
 func TestFollowerReads(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false
@@ -155,7 +155,9 @@ func TestFollowerReads(t *testing.T) {
 	c.want("2", "BEGIN READONLY", "SELECT count(*) FROM t")
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.want("", "COMMIT")
-	c.task.Write = false // A follower rejects a write from a client without write permission, instead of forwarding it.
+	// Take away the client's write permission. The follower must now reject a write instead of forwarding it to
+	// the primary.
+	c.task.Write = false
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
 	c.task.Primary = true
 	c.fails("SQLITE_READONLY", "readonly database", "DELETE FROM t")
@@ -295,9 +297,9 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// SQL text saved with store_sql stays available to the client's later requests until close_sql removes it. On a
-// follower, a request that leaves such text saved gets errNeedsPrimary, because a later request might write
-// with it.
+// A client can save SQL text with store_sql and use it in later requests, until close_sql removes it. A later
+// request might use the text to write. A follower therefore returns errNeedsPrimary if text is still saved when
+// a request ends.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

@@ -73,8 +73,9 @@ var optionalFeatures = map[string]*regexp.Regexp{
 		`(a?(cos|sin|tan)h?|atan2|ceil|ceiling|degrees|exp|floor|ln|log|log10|log2|mod|pi|pow|power|radians|sqrt|trunc)(\(\))?$`),
 }
 
-// buildHint returns advice to append to an SQLite error message that a missing build tag has caused. It returns
-// "" for any other message. The compiled callback reports whether SQLite was built with a compile-time option.
+// buildHint returns advice to append to an SQLite error message, if the error is about an optional feature that
+// this binary was built without. Otherwise it returns "". The function argument reports whether SQLite has a
+// given compile-time option.
 func buildHint(message string, compiled func(option string) bool) string {
 	for option, pattern := range optionalFeatures {
 		if !compiled(option) && pattern.MatchString(message) {
@@ -107,8 +108,8 @@ func (r *request) clientError(err error) *hrana.Error {
 	default:
 		e = &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
 	}
-	// Count only a long message against the response's limits. Memory for a message of up to resultSize bytes
-	// was reserved in advance.
+	// Memory for a short error message was reserved in advance. A longer message must fit within both the
+	// maximum response size and the server's free memory.
 	if size := escapedLen(e.Message); size > resultSize && r.charge(size) != nil {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}

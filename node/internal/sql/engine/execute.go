@@ -73,7 +73,8 @@ func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:
 		return false
-	// COMMIT also ends an aborted read-only transaction, because no writes were lost.
+	// The client normally ends an aborted transaction with ROLLBACK. If the transaction was read-only, accept
+	// COMMIT too: there were no writes to lose, so reporting success is accurate.
 	case c == rollback, c == commit && r.readOnlyTxn:
 		r.lost, r.rolledBack, r.readOnlyTxn = nil, false, false
 		return true
@@ -84,8 +85,8 @@ func (r *request) endsLostTransaction(c control) bool {
 }
 
 // beforeStatement gets an SQLite connection for the first statement in sql. If the statement's keywords show
-// that it writes, beforeStatement first waits in the database's queue of writers. In this order, a writer need
-// not hold a connection while it waits.
+// that it writes, beforeStatement first waits for the client's turn to write. Waiting comes first so that
+// queued writers need not hold connections.
 func (r *request) beforeStatement(sql string) error {
 	r.waited = 0
 	r.yieldTurn()
@@ -114,7 +115,9 @@ func (r *request) beforeWrite() error {
 	case r.mustForwardWrites():
 		return errNeedsPrimary
 	case !r.task.Write:
-		return nil // The connection is read-only, so SQLite rejects the statement.
+		// The client lacks write permission, so it need not queue with the writers. Its connection is
+		// read-only, and SQLite itself will reject the write.
+		return nil
 	case !r.task.Primary && !r.inTransaction():
 		return fmt.Errorf("%w: this request has read in a transaction on a follower; send the write in a new request", errReadonly)
 	}
@@ -191,8 +194,9 @@ func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	return r.charge(colsSize(s.cols))
 }
 
-// readRows steps s to completion and adds its columns and rows to result, or writes them to the cursor. If a
-// row cannot be returned, the statement's writes are rolled back.
+// readRows runs s to completion and stores its columns and rows in result. If the client used a cursor request,
+// which returns rows one per line, the rows go to r.cursor instead. If a row cannot be returned, the
+// statement's writes are rolled back.
 func (r *request) readRows(s *stmt, result *hrana.StmtResult, out output, deadline time.Time) error {
 	defer s.reset()
 	more, err := s.step(out == keepRows)

@@ -23,7 +23,9 @@ func TestDropTable(t *testing.T) {
 		c.want("", "BEGIN", "PRAGMA foreign_keys = OFF", "DELETE FROM t") // The pragma has no effect in a transaction.
 		c.fails("SQLITE_CONSTRAINT", "such as c", "DROP TABLE IF EXISTS main.P")
 		c.want("0 2 1", "COMMIT", "SELECT count(*), (SELECT count(*) FROM p), ("+child+") FROM t")
-		c.want("0", "DELETE FROM p WHERE id = 2", child) // Unlike DROP TABLE, DELETE may run the ON DELETE action.
+		// lsnode refuses a DROP TABLE that would change the child table, but it allows an ordinary DELETE to do
+		// so.
+		c.want("0", "DELETE FROM p WHERE id = 2", child)
 		c.want("", "INSERT INTO p VALUES(2, 1)", "DROP TABLE p")
 		if c.commits != 1 {
 			t.Errorf("%s: %d commits for dropping a table to which only its own rows refer", action, c.commits)
@@ -38,7 +40,8 @@ func TestDropTable(t *testing.T) {
 	}
 }
 
-// Changes that DROP TABLE makes to the table's own rows are not mistaken for changes to a child table.
+// lsnode refuses a DROP TABLE whose foreign key actions would change another table. If a table has a foreign
+// key to itself and the actions change only its own rows, the drop is allowed.
 func TestDropTableThatRefersToItself(t *testing.T) {
 	c := newClient(t)
 	c.want("", "CREATE TABLE p(id INTEGER PRIMARY KEY, up REFERENCES p ON DELETE SET NULL)",
@@ -58,9 +61,9 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 	c.want("E9 text", "SELECT hex('\xe9'), typeof('\xe9') AS t")
 }
 
-// One client message can commit a read-only transaction on a follower and then write. The whole message is
-// forwarded to the primary. If the message first reads in that transaction, it cannot be forwarded, and the
-// write fails.
+// A client has a read-only transaction open on a follower, and sends COMMIT and a write in one request. The
+// whole request is forwarded to the primary. If the request has a SELECT before the COMMIT, it depends on the
+// follower's snapshot and cannot be forwarded, so the write fails.
 func TestWriteAfterReadOnly(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false

@@ -21,7 +21,9 @@ const baseMemory = 48 << 20
 // and encodes the responses.
 type handler struct {
 	server *Server
-	memory atomic.Int64 // the Limits.Memory from which the runtime's memory limit was derived
+	// memory is the most recently seen size of the node's SQL memory setting. When the setting changes, Run
+	// adjusts the Go runtime's memory limit.
+	memory atomic.Int64
 }
 
 // Run implements [worker.Handler].

@@ -14,7 +14,9 @@ const (
 	kindTransaction             // BEGIN, COMMIT, END, ROLLBACK, SAVEPOINT or RELEASE
 )
 
-// cacheable reports whether statements of this kind are worth reusing, and have no effect when compiled.
+// cacheable reports whether prepared statements of this kind may be cached. Schema changes are not worth
+// reusing. A PRAGMA is unsafe to reuse, because SQLite may apply it while preparing it instead of while running
+// it.
 func (k kind) cacheable() bool { return k == kindQuery || k == kindChange || k == kindTransaction }
 
 // kindOf returns the kind of the first statement in sql.

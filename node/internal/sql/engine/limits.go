@@ -20,8 +20,8 @@ const (
 	maxWaiting = 256
 	// maxWriters limits the write requests that are running or queued, across all databases.
 	maxWriters = 1024
-	// maxLarge limits the read requests that stop counting against maxRunning because they had to wait for
-	// memory. Other reads can run in their place.
+	// maxLarge is the number of extra slots for reads with large responses. A read that must wait for memory
+	// moves to one of these slots, which frees its regular slot for another read.
 	maxLarge = 16
 	// maxOpen limits the SQLite connections that clients hold between requests. Connections with the write lock
 	// do not count.
@@ -35,9 +35,11 @@ const (
 
 // Limits on pooled connections and their statements.
 const (
-	maxIdle       = 64          // idle connections, in all databases
-	maxIdleTime   = time.Second // short, so that the worker does not keep unused files open
-	maxCached     = 100         // prepared statements per connection
+	maxIdle = 64 // idle connections, in all databases
+	// maxIdleTime is how long an unused connection stays in the pool. It is short, so that the worker does not
+	// keep unused files open.
+	maxIdleTime   = time.Second
+	maxCached     = 100 // prepared statements per connection
 	maxCachedText = 4 << 10
 )
 
@@ -49,7 +51,8 @@ const (
 	// freeResponse is the number of bytes that a response may use without reserving memory from the budget, so
 	// that small requests never wait for memory.
 	freeResponse = 16 << 10
-	// resultSize is the estimated size in bytes of a result without columns and rows, or of a short error.
+	// resultSize is the number of bytes reserved in advance for each statement's result. It is meant to cover
+	// an empty result or a short error message.
 	resultSize = 256
 	// memoryWait is the longest that one attempt to reserve memory waits for other responses to release theirs.
 	memoryWait = 10 * time.Second
@@ -68,10 +71,11 @@ func budgetFor(t worker.Task) int {
 // field is its longest duration.
 type timeouts struct{ idle, total time.Duration }
 
-// timeoutsFor returns the timeouts for a transaction or, if the open argument is false, for a single statement.
-// Writes get the node's configured limits (t.Limits), because they block other writers of the database file.
-// The timeouts for reads are the same or longer. A nonzero t.Time replaces both timeouts, for reads and writes
-// alike.
+// timeoutsFor returns how long a client may be idle and how long its work may take in total. The timeouts apply
+// to a transaction if one is open, and otherwise to a single statement.
+//
+// Writes block other writers, so they get the node's configured limits. Reads get at least as long. If the
+// client requested its own time limit, that value replaces both timeouts.
 func timeoutsFor(t worker.Task, open, writes bool) timeouts {
 	l := timeouts{idle: max(30*time.Second, t.Limits.Idle), total: max(5*time.Minute, t.Limits.Time)}
 	if !open {

@@ -179,8 +179,9 @@ func (s stalledClient) Write([]byte) (int, error) {
 	return 0, io.ErrClosedPipe
 }
 
-// A client that stops reading a cursor loses its write lock at the time limit. If it abandons the cursor earlier,
-// its transaction continues.
+// A client in a write transaction stops reading a streamed result. If it stalls past its time limit, the
+// transaction is rolled back and other clients can write. If it drops the result before the limit, the
+// transaction stays open and can commit.
 func TestStalledCursor(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

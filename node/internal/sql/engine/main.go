@@ -21,7 +21,8 @@ import (
 // ErrNotStarted is returned by Main if the process was not started by a node.
 var ErrNotStarted = errors.New("the SQL worker is started by the node and cannot be run manually")
 
-// gcPercent makes collections rare while the heap is small. The handler sets a memory limit for large heaps.
+// gcPercent is the worker's GOGC value. It is high, so that garbage collections are rare while the heap is
+// small. A separate runtime memory limit restrains a large heap.
 const gcPercent = 400
 
 // Main is the entry point of the worker process. It serves requests on the inherited socket and exits the

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// pool.observe shares one stat result among requests that arrived together. A request that arrives later gets
-// a fresh result, and so notices a replaced file.
+// The pool calls stat on a database file to detect that the file was replaced. Requests that arrived together
+// share one such check. A request that arrives later gets a new check, and so notices the replacement.
 func TestObservationIsNotOlderThanRequest(t *testing.T) {
 	var p pool
 	path := filepath.Join(t.TempDir(), "app.db")

@@ -50,36 +50,39 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation caches the identities of the database files at path. Its arrival field is the sequence number
-// (Task.Arrival) of the request that checked the files. Requests with the same or a lower number may reuse the
-// result, because they were received before that check.
+// observation is the cached result of calling stat on a database file and its -wal and -shm files. Requests are
+// numbered as they arrive, and the arrival field is the number of the request that made the calls. Requests
+// with the same or a lower number were already waiting by then, so the result is fresh enough for them.
 type observation struct {
 	path    string
 	files   fileIDs
 	arrival uint64
 }
 
-// observe returns the identities of the database files at path. The result is never older than the caller's
-// request. Requests that arrived together share one check, because its three stat calls cost almost as much as
-// a single-row query.
+// observe returns the device and inode numbers of the database file at path and of its -wal and -shm files.
 //
-// The arrival argument numbers the socket read that delivered the request. Zero forces a new check.
+// The three stat calls cost almost as much as a single-row query, so observe caches the result. It reuses a
+// result only if the calls were made after the caller's request arrived. To decide that, it compares sequence
+// numbers, which requests get as they arrive. The number zero forces new calls.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
 	}
 	o := &observation{path: path, files: statFiles(path), arrival: arrival}
-	// Do not cache the file identities while the -shm file is missing. The first connection is about to create
-	// that file, which would make them stale.
+	// Do not cache the stat results if the -shm file is missing. The first connection is about to create that
+	// file, so the results would be out of date immediately.
 	if o.files.shm != (fileID{}) {
 		p.observed.Store(o)
 	}
 	return o.files
 }
 
-// get returns an idle or new connection to the database at path, read-only unless write is set. It first checks
-// whether the database's files were replaced. Requests that were received together have the same arrival
-// number, and share that check. An arrival of zero forces a new check.
+// get returns a connection to the database at path, read-only unless write is set. It reuses an idle connection
+// if the database's files have not been replaced since that connection was opened. Otherwise it opens a new
+// one.
+//
+// The last argument is the request's sequence number, which lets requests that arrived together share one check
+// of the files. Zero forces a new check.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()
@@ -124,9 +127,11 @@ func (p *pool) sharesOldIndex(files fileIDs) bool {
 	return false
 }
 
-// put takes back a connection and rolls back its transaction, if any. It closes a connection that cannot be
-// reused, for example because it has state that the next client must not see. Otherwise, if the pool is full or
-// SQLite is short of memory, put closes the connection that has been idle longest.
+// put returns a connection to the pool and rolls back its transaction, if any. A connection that cannot be
+// reused, such as one with temporary tables, is closed instead.
+//
+// When the pool is full or SQLite is short of memory, adding a connection closes the one that has been idle
+// longest.
 func (p *pool) put(c *conn) {
 	// Do not reuse a connection on which case_sensitive_like was set. That pragma replaces SQLite's like
 	// function, and turning it off does not restore the original.

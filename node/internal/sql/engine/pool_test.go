@@ -48,7 +48,8 @@ func waitFor(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// Two clients that share a pooled connection each see only their own state, even after moving to another node.
+// Each client sees only its own pragma settings, last rowid and change counts, although clients share pooled
+// connections. A client also keeps these values when it continues on another node.
 func TestSessionsAreSeparate(t *testing.T) {
 	a := newClient(t)
 	b := a.another()
@@ -74,8 +75,9 @@ func TestSessionsAreSeparate(t *testing.T) {
 		moved.want(value, read)
 	}
 	a.want("", "PRAGMA case_sensitive_like = ON")
-	// This index needs SQLite's built-in like function, which is deterministic. It fails if the other client's
-	// pragma has left a replacement function in the pooled connection.
+	// The first client has set case_sensitive_like, which replaces the LIKE function on its connection. The
+	// second client must not inherit that replacement. Creating this index proves it, because an index accepts
+	// only the built-in LIKE, which is deterministic.
 	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')")
 	b.want("", "DROP INDEX o")
 	a.baton = ""
@@ -200,7 +202,8 @@ func TestIdleConnections(t *testing.T) {
 	waitFor(t, "all connections are closed", func() bool { return c.openConns() == 0 })
 }
 
-// Canceling a request interrupts its statement, but not the connection's next client.
+// Canceling a request interrupts its running statement. The next request on the same pooled connection runs
+// normally.
 func TestCancel(t *testing.T) {
 	c := newClient(t)
 	c.task.Time = time.Hour
@@ -253,8 +256,9 @@ func BenchmarkExecute(b *testing.B) {
 	}
 }
 
-// The engine reports a commit to the node even if the database is not in WAL mode, where SQLite's WAL hook does
-// not count it. Otherwise the node would acknowledge the write without waiting for a quorum.
+// The engine counts commits even if the database is not in WAL mode, where SQLite never calls the WAL hook that
+// normally counts them. The node waits for a quorum only if a request reports a commit. It would therefore
+// acknowledge an uncounted commit too early.
 func TestCommitWithoutWAL(t *testing.T) {
 	c := newClient(t)
 	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {

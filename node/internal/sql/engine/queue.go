@@ -19,8 +19,9 @@ type writeQueue struct {
 	users int
 }
 
-// startsAsWriter reports whether p contains a write before its first query, judging by keywords. It returns
-// false on a follower, or if the client lacks write permission.
+// startsAsWriter reports whether a client's list of statements should be scheduled as a writer from the start.
+// That is the case if a write comes before any SELECT or other query, judging by keywords. It returns false on
+// a follower, or if the client lacks write permission.
 func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
 	if !r.task.Primary || !r.task.Write {
 		return false

@@ -50,8 +50,9 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 		results = append(results, hrana.Result{Type: "ok", Response: response})
 	}
 	if r.mustForwardWrites() && (r.inTransaction() && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		// The client still has an open transaction, or SQL text that it saved with store_sql. Later requests
-		// may use either to write, so all of these statements must run on the primary instead.
+		// The client has left a transaction open on this follower, or has saved SQL text here for reuse. Its
+		// next request may need that state for a write, which only the primary can run. Repeat the whole
+		// request on the primary, so that the state is created there.
 		return nil, errNeedsPrimary
 	}
 	return results, nil
@@ -108,9 +109,9 @@ func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) &
 // canMove reports whether the request can be aborted here and repeated from its start on the primary.
 func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
 
-// mustForwardWrites reports whether this node is a follower that must forward the request if it writes. The
-// node then repeats the whole request on the primary. The result is false if the request cannot be repeated, or
-// if the client lacks write permission. Such a write fails with a read-only error instead.
+// mustForwardWrites reports whether a write would cause this request to be aborted and rerun on the primary.
+// That happens on a follower, if the client has write permission and the request is safe to rerun from its
+// start. Any other write on a follower fails with a read-only error.
 func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
 
 // prepareError returns the error to report for a statement that could not be prepared. That is normally err. On
@@ -203,13 +204,15 @@ func (r *request) reserve(n int) bool {
 	if r.memory.add(n) {
 		return true
 	}
-	// This read is about to wait for memory. Try to give up its place among the running reads, so that small
-	// reads can run meanwhile.
+	// The memory budget is used up, so this request must wait. Only a limited number of reads may run
+	// concurrently. If this request is one of them, try to move it to the separate slots for large reads, so
+	// that a small read can run meanwhile.
 	if r.slot == r.server.running {
 		r.trySlot(r.server.large)
 	}
 	wait := memoryWait
-	// Other writers may be queued behind this request, so wait no longer than a write transaction may be idle.
+	// If it is this request's turn to write, other writers are blocked while it waits for memory. Limit the
+	// wait to the idle timeout of a write transaction.
 	if r.turn != nil {
 		wait = min(wait, timeoutsFor(r.task, true, true).idle)
 	}

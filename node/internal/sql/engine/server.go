@@ -18,8 +18,8 @@ type Server struct {
 
 	running chan struct{} // semaphore that limits the read requests that are running
 	waiting chan struct{} // semaphore that limits the read requests that are waiting to run
-	// large is a semaphore for read requests that had to wait for memory. They hold it instead of the running
-	// semaphore, so that other reads can run.
+	// large is a semaphore for reads with large responses. A read that must wait for free memory trades its
+	// regular slot for a slot here, so that another read can start.
 	large    chan struct{}
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
@@ -29,10 +29,11 @@ type Server struct {
 	// streams holds the client sessions that the server retains between requests, keyed by stream ID. A session
 	// is removed while a request uses it.
 	streams map[string]*stream
-	// streaming has a channel for each retained client session that a cursor is using, keyed by stream ID. The
-	// channel is closed when the cursor ends.
+	// streaming records which stored client sessions are busy streaming rows, keyed by session ID. Each channel
+	// is closed when the streaming ends, which wakes the client's next request.
 	streaming map[string]chan struct{}
-	textBytes int                    // total size of the SQL that the clients in streams have saved with store_sql
+	// textBytes is the total size of the SQL text that idle clients have saved on this server for reuse.
+	textBytes int
 	queues    map[string]*writeQueue // keyed by path; only for databases that have writers
 	writers   int                    // write requests that are running or queued, across all databases
 	active    int                    // requests in progress, which drain waits for before a switchover or shutdown
@@ -113,8 +114,9 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.oldTxn = r.inTransaction()
-	// A client without write permission can save SQL text on a follower with store_sql. Its requests then
-	// cannot be forwarded, because the primary does not have that text.
+	// SQL text that a client has saved for reuse exists only on this node, so its requests cannot be forwarded
+	// to the primary. This matters only for clients without write permission. Other clients are sent to the
+	// primary as soon as they leave text saved on a follower.
 	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
@@ -159,8 +161,9 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo restores the client's session after a request was aborted to be repeated on the primary. The node may
-// send the same request here again, so the session must be as it was before.
+// undo resets the client's session to its state before the request. It is called when a request is aborted
+// because it must run on the primary. The node may later retry the request on this server, and the retry must
+// start from the same state.
 //
 // A session that held a connection is discarded instead, because its transaction has ended by now. Its settings
 // and counters can be rebuilt from the token that the client sends.
@@ -200,9 +203,12 @@ func (s *Server) isDraining() bool {
 	}
 }
 
-// drain makes the server refuse requests that would run as the primary, except dumps and requests that continue
-// an open transaction. It blocks until no request is active and no transaction is open, or until ctx is
-// canceled. It does not wait for dumps, or for cursors that stream outside a transaction.
+// drain prepares the server for a switchover or shutdown. From then on, the server no longer acts as primary
+// for new work, but lets open transactions continue. drain blocks until all requests and transactions have
+// ended, or ctx is canceled.
+//
+// Dumps are neither refused nor waited for. Nor does drain wait for a query that is streaming rows outside a
+// transaction.
 func (s *Server) drain(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()

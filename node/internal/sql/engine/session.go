@@ -84,8 +84,8 @@ const (
 	keyTotal   = "t"
 )
 
-// baton returns a new baton, the token that the client sends back with its next request. The baton carries the
-// session as a list of key=value pairs.
+// baton returns a new baton, the token that the client sends back with its next request. The token encodes the
+// client's pragma settings, last rowid and change counts, so that any connection can restore them.
 func (s session) baton(node string, transaction bool) hrana.Baton {
 	b := hrana.NewBaton(node, transaction, s.settings[foreignKeys] == "0")
 	var pairs []string
@@ -116,8 +116,8 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		// Treat a foreign_keys entry as "on", whatever its value. If the pragma is off, b.NoKeys overrides the
-		// entry below. Older releases use that field.
+		// Here, the foreign_keys entry shows only that the client has set the pragma, so assume "on". The token
+		// stores "off" in a separate flag, which older releases also use. That flag is applied after this loop.
 		case foreignKeys:
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:

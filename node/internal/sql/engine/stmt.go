@@ -33,8 +33,8 @@ type stmt struct {
 	version C.int       // how often SQLite had recompiled the statement when cols was read
 	key     string      // the statement's key in the connection's cache; empty if it is not cached
 
-	// For DROP TABLE, the dropped field names the table. alsoWrites names another table whose rows the drop may
-	// change, if there is one.
+	// These fields are set only for DROP TABLE. The first is the name of the table to drop. The second names
+	// another table that the drop may change through a foreign key or trigger, if there is one.
 	dropped, alsoWrites string
 }
 
@@ -78,10 +78,12 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 	return s, text[min(int(used), len(text)-1):], nil
 }
 
-// checkSchema makes SQLite reload its cached schema if another connection has changed it. SQLite notices
-// changes when it runs a statement, but compiling against an old schema can fail or describe the wrong columns.
-// One successful check suffices until a client next gets the connection from the pool. The check is skipped in
-// a transaction, where it would start the snapshot early.
+// checkSchema makes SQLite reload its cached schema if another connection has changed it. SQLite notices such a
+// change only when it runs a statement. Preparing a statement against the old schema could fail or report the
+// wrong columns.
+//
+// The check runs once each time the connection is borrowed from the pool. It is skipped inside a transaction,
+// because its read would fix the transaction's snapshot before the client's first statement does.
 func (c *conn) checkSchema() {
 	if !c.schemaChecked && c.autocommit() {
 		// An error need not be returned here. If the schema cannot be read, the client's own statement fails in
@@ -112,7 +114,8 @@ func (c *conn) prepareSingle(sql string) (*stmt, error) {
 // prepareCached is like prepareSingle, but reuses statements. The caller calls [stmt.release].
 func (c *conn) prepareCached(sql string) (*stmt, error) {
 	if s := c.cache[sql]; s != nil {
-		// Check the schema now: this may be a BEGIN, and checkSchema does nothing in a transaction.
+		// This statement may be a BEGIN. The connection's cached schema is not refreshed inside a transaction,
+		// so refresh it now for the statements that follow.
 		if s.kind == kindTransaction {
 			c.checkSchema()
 		}
@@ -266,7 +269,9 @@ func (s *stmt) step(want bool) (bool, error) {
 func (s *stmt) abort() {
 	if !s.readonly {
 		C.sqlite3_interrupt(s.c.c.db)
-		C.sqlite3_step(s.s) // fails with SQLITE_INTERRUPT before it runs any instruction
+		// SQLite notices the interrupt only when the statement is stepped. This step therefore does no more
+		// work: it fails with SQLITE_INTERRUPT, which triggers the rollback.
+		C.sqlite3_step(s.s)
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 // stream is the state of one client across its requests, like a database connection. While a request has
 // checked the stream out of the [Server], only that request may use it.
 type stream struct {
-	// session may be stale while conn is set, because the connection then has the current counters and
-	// settings. The save method copies them here.
+	// session is the saved copy of the client's pragma settings, last rowid and change counts. While the client
+	// holds a connection, the connection has the current values and this copy may be out of date.
 	session
 	path   string // path of the database file
 	write  bool   // the client has write permission
@@ -23,7 +23,8 @@ type stream struct {
 	// conn is the client's SQLite connection, or nil. A request gets one when it needs one. Between requests,
 	// it is retained only for an open transaction or temporary objects.
 	conn *conn
-	// turn is the database's queue of writers while this client is the one allowed to write, and nil otherwise.
+	// turn is non-nil while it is this client's turn to write to the database. It points to the queue in which
+	// the other writers wait.
 	turn *writeQueue
 	// begun is the time from which the time limit is measured: the start of the transaction, or of its first
 	// write once it has written.
@@ -54,16 +55,16 @@ func (st *stream) markLost(code, why string) {
 	st.lost, st.rolledBack = &hrana.Error{Code: code, Message: why}, false
 }
 
-// save copies the counters and settings from the stream's connection, if any.
+// save copies the client's last rowid, change counts and pragma settings from its SQLite connection into st. It
+// does nothing if the client has no connection.
 func (st *stream) save() {
 	if st.conn != nil {
 		st.counters, st.settings = st.conn.save()
 	}
 }
 
-// disconnect returns a client's connection to the pool, rolling back any open transaction, and then lets the
-// next writer proceed. In this order, the next writer can reuse the same connection, whose page cache is
-// current.
+// disconnect returns a client's connection to the pool, rolling back any open transaction. Only then does it
+// wake the next queued writer, so that this writer can reuse the connection and its warm page cache.
 func (s *Server) disconnect(st *stream) {
 	if st.conn != nil {
 		st.save()
@@ -73,16 +74,14 @@ func (s *Server) disconnect(st *stream) {
 	s.releaseTurn(st)
 }
 
-// checkOut returns the stream (one client's state) that a baton refers to. A baton is the token that the client
-// received with its previous response. The caller has exclusive use of the stream until [Server.checkIn] or
-// [Server.putBack].
+// checkOut returns a client's state, given the token that the client received with its previous response. The
+// caller has exclusive use of the state until it calls [Server.checkIn] or [Server.putBack].
 //
-// If the server does not have the stream, checkOut creates one from the settings and counters encoded in the
-// baton, if any. If the baton shows that a transaction was open, the new stream reports that transaction as
-// lost.
+// If this server has not stored the state, checkOut rebuilds it from the token. An open transaction cannot be
+// rebuilt, so it is marked as lost.
 //
-// If a cursor is still using the stream, checkOut waits for it to end. It returns errBusy if that takes too
-// long.
+// If the client's previous request is still streaming rows, checkOut waits for it to end. It returns errBusy if
+// that takes too long.
 func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*stream, error) {
 	if text == "" {
 		return &stream{path: t.Path, write: t.Write}, nil
@@ -114,9 +113,9 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 	return st, nil
 }
 
-// take removes a retained stream (one client's state) from the server and returns it. The stream is nil if none
-// has the given ID and the task's path and write permission. If a cursor is using the stream, take instead
-// returns a channel that is closed when the cursor ends.
+// take removes a client's stored state from the server and returns it. It returns nil if the ID is unknown, or
+// if the state was stored for a different database or write permission. If the client's previous request is
+// still streaming rows, take instead returns a channel that is closed when that request ends.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,8 +157,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack ends a request's use of st. Unlike [Server.checkIn], it issues no new token (baton), so the client
-// continues with the one that it has.
+// putBack hands a client's state back to the server at the end of a request, without issuing a new session
+// token. The client continues with the token that it already has.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -167,9 +166,9 @@ func (s *Server) putBack(st *stream, t worker.Task) {
 	}
 }
 
-// settle releases the resources that st does not need between requests. It returns the connection to the pool,
-// unless st is still open and has a transaction or temporary objects. It lets the next writer proceed, unless
-// st still holds the write lock.
+// settle frees the resources that a client does not need between requests. The client keeps its SQLite
+// connection only for an open transaction or temporary objects. It keeps its turn to write only while it holds
+// SQLite's write lock. A client that has closed its session keeps neither.
 func (s *Server) settle(st *stream) {
 	if st.closed || !st.needsConn() {
 		s.disconnect(st)
@@ -181,9 +180,9 @@ func (s *Server) settle(st *stream) {
 	}
 }
 
-// retain stores a client's state in the server until the client's next request or an idle timeout. To stay
-// within the limits on open connections, retained clients and saved SQL, it may take the connection or the
-// state of an idle client away.
+// retain stores a client's state in the server until the client's next request or an idle timeout. If idle
+// clients now hold too many connections, one of them loses its connection. If too much state is stored, retain
+// discards the state of the longest-idle clients that hold no connection.
 func (s *Server) retain(st *stream, t worker.Task) {
 	live := streamTTL
 	if st.inTransaction() {
@@ -219,10 +218,11 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked enforces maxOpen, the limit on connections held by idle clients, after the given stream was
-// retained. It returns the stream that must give up its connection, or nil if the limit is not exceeded. It
-// chooses the stream that has been idle longest, preferring read-only connections. Streams with the write lock
-// are exempt: there is at most one per database, and their timeout is short.
+// excessConnLocked picks an idle client that must give up its connection, or returns nil if none must. It
+// enforces the maxOpen limit, and is called whenever a client becomes idle.
+//
+// It picks the client that has been idle longest, preferring read-only connections. Clients that hold the write
+// lock are exempt: there is at most one per database, and their timeout is short.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }
 	if !counts(added) || len(s.streams) <= maxOpen {
@@ -253,9 +253,9 @@ func (s *Server) oldestLocked(match func(*stream) bool) (oldest *stream) {
 	return oldest
 }
 
-// abandon takes the connection away from an idle client, and marks its open transaction, if any, as aborted. It
-// returns a placeholder stream that holds the connection and the client's place in the queue of writers. To
-// release both, the caller unlocks the server and passes the placeholder to [Server.disconnect].
+// abandon takes an idle client's connection and its turn to write away from it, and marks any open transaction
+// as aborted. It does not release them, because the caller holds the server's lock. It returns them in a
+// temporary stream, which the caller passes to [Server.disconnect] after unlocking.
 func (st *stream) abandon(code, why string) stream {
 	if st.inTransaction() {
 		st.markLost(code, why)

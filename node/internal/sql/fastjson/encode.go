@@ -67,7 +67,8 @@ func stmtResultOf(r *hrana.Result) *hrana.StmtResult {
 	return s
 }
 
-// encoder appends JSON to b. A prefix argument is JSON text that precedes the value.
+// encoder builds JSON in a byte slice. Several of its methods take a prefix, such as `,"name":`, which they
+// write unchanged before the value.
 type encoder struct {
 	b      []byte
 	failed bool
@@ -173,7 +174,8 @@ func (e *encoder) optional(prefix string, s *string) {
 	e.text(prefix, *s)
 }
 
-// verbatim marks the bytes that encoding/json copies into a string unchanged, whatever their neighbors are.
+// verbatim marks the ASCII bytes that encoding/json does not escape in a string. Other bytes are unmarked,
+// because they need escaping or UTF-8 validation.
 var verbatim = func() (table [256]bool) {
 	for c := ' '; c < utf8.RuneSelf; c++ {
 		table[c] = c != '"' && c != '\\' && c != '<' && c != '>' && c != '&'

@@ -23,13 +23,15 @@ func (b batch) onlyQueries() bool {
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches, each of which is sent in one request. The open argument says whether a
-// transaction is open before the first statement.
+// split divides statements into batches, each of which is sent in one request. The bool says whether a
+// transaction is already open.
 //
-// Queries get batches of their own, because the node can then stream their results from its own replica.
-// However, split does not divide a transaction that writes, so that the write lock is not held while results
-// are printed. If statements includes a complete deferred transaction that only reads, split marks its BEGIN as
-// readOnly, so that it runs on the replica.
+// Queries get batches of their own, so that the node can stream their results from its replica. Queries in a
+// transaction that writes are not separated, because the write lock would be held while their results are
+// printed.
+//
+// When split sees a whole deferred transaction that only reads, it marks the BEGIN as read-only. That
+// transaction can then run on a replica too.
 func split(statements []statement, open bool) (batches []batch) {
 	start := 0
 	for at := 0; at < len(statements); open = false {
@@ -66,11 +68,11 @@ type step struct {
 	probe     bool
 }
 
-// plan builds the request for b, and a list that identifies each step of the request. Each statement runs only
-// if the previous one succeeded.
+// plan builds the request for b, and a list that maps each step of the request to its statement. Each statement
+// runs only if the previous one succeeded.
 //
-// After a statement that can start or end a transaction, plan adds a probe: a "SELECT 1" that the node runs
-// only if no transaction is open. Whether the probe ran tells the session SQLite's actual transaction state.
+// The shell needs to know whether a transaction is open. After each statement that can start or end one, plan
+// therefore adds a "SELECT 1" as a probe. The node runs the probe only if no transaction is open.
 func (b batch) plan() (*hrana.Batch, []step) {
 	var (
 		request  hrana.Batch

@@ -98,7 +98,8 @@ func (r *run) schema(ctx context.Context, pattern string) error {
 		case strings.HasPrefix(sql, "CREATE VIEW "), strings.HasPrefix(sql, "CREATE VIRTUAL TABLE "):
 			sql += r.columnComment(ctx, textAt(row, 1))
 		}
-		// Append a semicolon. The stored SQL may end inside a comment, which must be closed first.
+		// End the statement with a semicolon. If the stored SQL ends inside a comment, a bare semicolon would
+		// become part of that comment. Try each way of closing a comment until the statement is complete.
 		for _, end := range []string{";", "\n;", "*/;"} {
 			if isComplete(sql + end) {
 				sql += end

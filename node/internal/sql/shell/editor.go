@@ -27,8 +27,10 @@ const (
 const (
 	// markInvalid stands in for input that the shell refuses to run, such as invalid UTF-8, an unsupported
 	// escape sequence or an unsupported control character.
-	markInvalid     = '\uffff'
-	markReplacement = '\ufffe' // stands in for a U+FFFD that the user entered
+	markInvalid = '\uffff'
+	// markReplacement stands in for a U+FFFD that the user really typed. The line editor would take that
+	// character for a decoding error and drop it.
+	markReplacement = '\ufffe'
 )
 
 var (
@@ -166,7 +168,9 @@ func (e *editor) translateSequence() error {
 			}
 			sequence = append(sequence, c)
 		}
-		sequence[1] = '[' // Some terminals send ESC O A for the key ESC [ A.
+		// Terminals send keys in two forms: the up arrow, for example, is ESC [ A or ESC O A. Convert to the
+		// first form.
+		sequence[1] = '['
 	}
 	switch last := sequence[len(sequence)-1]; {
 	// Ignore the markers around pasted text. The terminal sends them if another program left bracketed-paste

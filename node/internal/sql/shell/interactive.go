@@ -140,10 +140,11 @@ func (s *Session) runInput(ctx context.Context, e *editor, input string) error {
 	return err
 }
 
-// awaitLine calls the line callback, which waits for the next line of input. While a transaction is open,
-// awaitLine also polls the file that holds the authentication token. If the token is rotated, awaitLine sends a
-// harmless request with the new token. Otherwise the node would roll back the transaction after revoking the
-// old token.
+// awaitLine calls the given function to wait for the user's next line of input.
+//
+// The authentication token may be rotated during the wait, and the node rolls back open transactions when it
+// revokes their token. While a transaction is open, awaitLine therefore polls the token file. When the token
+// changes, awaitLine sends a harmless request with the new token to keep the transaction alive.
 func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (string, error) {
 	if !s.open {
 		return line()
@@ -155,8 +156,9 @@ func (s *Session) awaitLine(ctx context.Context, line func() (string, error)) (s
 	polling.Go(func() {
 		for backoff.Sleep(waiting, tokenPollInterval) {
 			if s.fileToken() != s.token {
-				// Send a harmless request, so that the node ties the open transaction to the new authentication
-				// token. Ignore a failure: if the node rolls the transaction back, the user's next statement
+				// The authentication token has been rotated while a transaction is open. Send a harmless
+				// request with the new token, so that the transaction survives when the node revokes the old
+				// one. Ignore a failure: if the node rolls the transaction back, the user's next statement
 				// reports that.
 				_, _ = s.pipeline(ctx, hrana.Request{Type: "get_autocommit"})
 			}

@@ -49,7 +49,8 @@ func TestInteractiveInput(t *testing.T) {
 	}
 }
 
-// After a failed BEGIN request, the rest of a pasted transaction does not commit on its own.
+// A user pastes a whole transaction, and the request with its BEGIN fails. The shell must reject the remaining
+// statements, which would otherwise run and commit outside any transaction.
 func TestInteractiveAbandonedTransaction(t *testing.T) {
 	n := startNode(t, "CREATE TABLE t(v)")
 	n.intercept = func(_ http.ResponseWriter, _ *http.Request, body string) bool {

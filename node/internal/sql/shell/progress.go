@@ -7,8 +7,8 @@ import (
 
 // progress records how much of a script is committed, so that an error can say where to resume.
 type progress struct {
-	// settled is the latest successful statement that left no transaction open. Its number is 0 if there is
-	// none.
+	// settled marks how far the script has safely run: it is the last successful statement after which no
+	// transaction was open. It is the zero value if there is no such statement yet.
 	settled    statement
 	wrote      bool  // a statement that may write was committed
 	rolledBack bool  // the script itself rolled back a transaction
@@ -39,12 +39,11 @@ func (p *progress) record(st statement, changed int64, wasOpen, isOpen bool) {
 	p.settled, p.pendingWrote, p.pendingChanged = st, false, 0
 }
 
-// account returns sentences that tell the user which statements of a script were committed. Call it after the
-// script has stopped. The open argument says whether a transaction was open at that point. The failed argument
-// is nil if no statement failed.
+// account describes for the user which statements of a stopped script were committed. The arguments say whether
+// a transaction was open when the script stopped, and which statement failed, if any.
 //
-// If a statement failed outside a transaction, account does not claim that it changed nothing. Under ON
-// CONFLICT FAIL, SQLite keeps the rows that the statement has already changed.
+// A statement that fails outside a transaction may still have changed rows, for example under ON CONFLICT FAIL.
+// The text therefore makes no promise about the effect of such a statement.
 func (p *progress) account(open bool, failed *statementError) string {
 	var sentences []string
 	say := func(format string, values ...any) { sentences = append(sentences, fmt.Sprintf(format, values...)) }

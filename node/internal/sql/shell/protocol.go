@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// responseTimeout is added to Config.Time to give the longest wait for data from the node. It leaves the
-	// node time to find a primary, run a slow query and confirm a commit.
+	// responseTimeout is how long the shell waits for data from the node, on top of any transaction time limit
+	// that the user has set. It leaves the node time to find a primary, run a slow query and confirm a commit.
 	responseTimeout = 65 * time.Second
 	closeTimeout    = 5 * time.Second
 )
@@ -57,7 +57,8 @@ func (s *Session) post(ctx context.Context, form hrana.Form, request any, read f
 	return nil
 }
 
-// timedReader runs a timer only while a read is in progress.
+// timedReader applies a timeout to each read of a response. It stops the timer between reads, so that time
+// spent printing results is not mistaken for an unresponsive node.
 type timedReader struct {
 	in    io.Reader
 	timer *time.Timer

@@ -11,23 +11,23 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Limits on the statements that are read from a script before they are sent, and thus on one request. A
-// statement larger than maxBatchBytes is sent alone.
+// Limits on the size of one request. The shell collects a script's statements and sends them when it reaches
+// either limit. A statement larger than maxBatchBytes is sent alone.
 const (
 	maxBatchBytes      = 1 << 20
 	maxBatchStatements = 1000
 )
 
-// errAbandoned rejects SQL statements other than ROLLBACK after a request has failed in a transaction. See
-// [Session.abandoned].
+// errAbandoned tells the user to enter ROLLBACK. When a request fails during a transaction, the shell cannot
+// know whether the transaction is still open. It then rejects all other SQL statements with this error.
 var errAbandoned = errors.New("the transaction was interrupted by a failed request; enter ROLLBACK, then start it again")
 
 // statementError is the failure of a statement, which stops a script or one input of the interactive shell.
 type statementError struct {
 	at  statement
 	err error
-	// lastUnknown is set if a request failed and may or may not have committed its statements. It is the last
-	// statement of that request, and e.at is the first.
+	// lastUnknown is set if a request failed and its statements may or may not have been committed. It is the
+	// last statement of that request.
 	lastUnknown *statement
 }
 
@@ -116,8 +116,8 @@ type outcome struct {
 	failure    *hrana.Error
 }
 
-// send runs the batch b, prints its results, and records in outcomes what happened to each statement. If send
-// returns an error, outcomes does not prove that anything was committed.
+// send runs the batch b, prints its results, and records each statement's result in outcomes. If send returns
+// an error, do not assume that a statement was committed, even if it is recorded as done.
 func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 	request, steps := b.plan()
 	transport := r.buffered
@@ -136,8 +136,8 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		// A probe is an extra query that the node skips while a transaction is open. Any result for it, even an
-		// error, therefore shows that no transaction is open.
+		// The shell adds probe queries to learn the transaction state. The node runs a probe only if no
+		// transaction is open. This probe ran, so none is open, even if the probe returned an error.
 		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":
@@ -195,15 +195,16 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 	case mayCommit:
 		last := b[len(b)-1]
 		failed.lastUnknown = &last
-	// The batch cannot have committed anything, so its outcome is not in doubt. Attribute the error to the
-	// first statement that did not finish.
+	// The batch has no statement that could commit a change, so its outcome is not in doubt. Attribute the
+	// error to the first statement that did not finish.
 	default:
 		failed.at = b[max(0, slices.IndexFunc(outcomes, func(o outcome) bool { return !o.done }))]
 	}
 	return failed
 }
 
-// explain adds the line number, the failed statement and a summary of what was committed to a script's error.
+// explain builds the error that the user sees when a script fails. The message gives the line number and the
+// failed statement, and says which statements were committed.
 func (r *run) explain(e *statementError) error {
 	return fmt.Errorf("line %d: %w\n  statement %d: %s\n%s%s",
 		e.at.line, e.err, e.at.number, excerpt(e.at.text), r.progress.account(r.open, e), e.advice())

@@ -18,14 +18,18 @@ const maxStatement = 16 << 20
 type kind int
 
 const (
-	kindWrite    kind = iota // any statement that may change the database
-	kindQuery                // SELECT, VALUES, or a WITH statement that does not write
-	kindOther                // EXPLAIN or PRAGMA foreign_keys, which do not write but cannot be streamed like a query
-	kindBegin                // BEGIN or SAVEPOINT
-	kindCommit               // COMMIT or END
-	kindRollback             // ROLLBACK, but not to a savepoint
-	kindRelease              // RELEASE, which commits if the savepoint is the outermost, or ROLLBACK TO
-	kindDot                  // a shell command such as .schema
+	kindWrite kind = iota // any statement that may change the database
+	kindQuery             // SELECT, VALUES, or a WITH statement that does not write
+	// kindOther is EXPLAIN or PRAGMA foreign_keys. These do not write, but they do not count as queries,
+	// because the node streams results only for SELECT, VALUES and WITH.
+	kindOther
+	kindBegin    // BEGIN or SAVEPOINT
+	kindCommit   // COMMIT or END
+	kindRollback // ROLLBACK, but not to a savepoint
+	// kindRelease covers two statements: RELEASE and ROLLBACK TO. Either can leave the transaction open, but
+	// releasing the outermost savepoint commits it.
+	kindRelease
+	kindDot // a shell command such as .schema
 )
 
 // controlsTransaction reports whether a statement of this kind can start or end a transaction.
@@ -51,7 +55,8 @@ const (
 	atStart state = iota
 	inStatement
 	afterExplain
-	afterCreate // also after CREATE TEMP
+	// afterCreate means that the scanner has read CREATE or CREATE TEMP, so TRIGGER may follow.
+	afterCreate
 	inTrigger
 	afterTriggerSemicolon
 	afterTriggerEnd
@@ -160,8 +165,8 @@ func (s *scanner) scan() (statement, error) {
 	}
 }
 
-// classify returns the kind of the statement being scanned, given its kind so far (k) and its next token. The
-// text argument is the statement so far. The first argument is true for the statement's first token.
+// classify determines a statement's kind one token at a time. It takes the kind and text of the statement so
+// far, and returns the kind after the given token. The bool marks the token that starts the statement.
 func classify(k kind, text []byte, first bool, token string) kind {
 	startsWith := func(word string) bool {
 		return len(text) > len(word) && bytes.EqualFold(text[:len(word)], []byte(word))
@@ -172,8 +177,8 @@ func classify(k kind, text []byte, first bool, token string) kind {
 	case k == kindQuery && (token == "INTO" || token == "UPDATE" || token == "DELETE") && startsWith("WITH"):
 		return kindWrite
 	case k == kindRollback && token == "TO":
-		// ROLLBACK TO does not end the transaction, so it must not count as a rollback. It shares a kind with
-		// RELEASE, which can also leave the transaction open.
+		// ROLLBACK TO does not end the transaction, so it must not count as a rollback. Treat it like RELEASE,
+		// which can also leave the transaction open.
 		return kindRelease
 	case token == "FOREIGN_KEYS" && startsWith("PRAGMA"):
 		return kindOther

@@ -26,7 +26,7 @@ type Config struct {
 	// instead.
 	Messages io.Writer
 	Terminal bool // Out is a terminal
-	// Advise, if set, adds a next step to the error of a failed HTTP request.
+	// Advise, if set, wraps the error of a failed HTTP request with advice on what the user can do about it.
 	Advise func(error) error
 }
 
@@ -40,7 +40,8 @@ type Session struct {
 	// on a follower see the session's own writes.
 	bookmark string
 	token    string // authentication token that the token file held at the last request
-	// open says whether a transaction was open after the last successful statement that could start or end one.
+	// open is true if a transaction is open, as far as the shell knows. It is updated when a statement such as
+	// BEGIN or COMMIT succeeds.
 	open bool
 	// abandoned is set if a request failed while a transaction may have been open. The node may have lost that
 	// transaction, and a further statement could then commit on its own. The session therefore rejects SQL

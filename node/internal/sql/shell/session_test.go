@@ -176,8 +176,8 @@ func TestErrorsAccountForCommits(t *testing.T) {
 	}
 }
 
-// After a failed request, the error says whether statements were committed only if that is certain. Otherwise
-// it reports the outcome as unknown.
+// When a request fails, the error tells the user which statements were committed. If the shell cannot know, for
+// example because the response to COMMIT was lost, the error says that the outcome is unknown.
 func TestFailedRequests(t *testing.T) {
 	dump := "BEGIN;\n" + inserts(1, 2500) + "COMMIT;"
 	for name, tt := range map[string]struct {
@@ -342,7 +342,8 @@ func TestSchemaMatchesSQLite(t *testing.T) {
 	}
 }
 
-// The error for a dump with virtual tables says how to load it.
+// A dump with virtual tables sets PRAGMA writable_schema, which the node refuses. The resulting error tells the
+// user to load the dump with sqlite3 instead.
 func TestDumpWithVirtualTables(t *testing.T) {
 	n := startNode(t, "")
 	_, err := n.run(Config{}, "BEGIN;\nCREATE TABLE t(a);\nPRAGMA writable_schema=ON;\nCOMMIT;\n")

@@ -161,8 +161,8 @@ func (k *call) Read(p []byte) (int, error) {
 		if k.last {
 			return 0, io.EOF
 		}
-		// Allow the worker to send another chunk. This fails only if the context is canceled or the connection
-		// is closed, and k.next reports either condition instead of blocking.
+		// Allow the worker to send another chunk. It is safe to ignore a failure, which means that the context
+		// is canceled or the connection is closed. The wait for the chunk then returns an error too.
 		k.client.send(frame{id: k.id, kind: kindCredit}, k.ctx.Done())
 		f, err := k.next()
 		if err != nil {

@@ -16,9 +16,12 @@ import (
 // Frame kinds. A frame is its payload length (4 bytes), a call ID (4 bytes), its kind (1 byte) and the
 // payload. A node and its worker are the same binary, so the format has no version.
 const (
-	// Sent by the node. The first three start a call.
-	kindRun   byte = iota // an encoded Task, followed by the pipeline
-	kindDrain             // no payload
+	// The node sends the following frame kinds. kindRun, kindDrain and kindForget each start a new call to the
+	// worker.
+	kindRun byte = iota // an encoded Task, followed by the pipeline
+	// kindDrain makes the worker finish its open transactions before the node gives up the primary role. It has
+	// no payload.
+	kindDrain
 	// kindForget makes the worker close its connections to a database. The payload is the database's path, or
 	// empty for all databases.
 	kindForget

@@ -13,8 +13,9 @@ import (
 type Handler interface {
 	// Run executes a pipeline and responds through w. ctx is canceled if the node abandons the call.
 	Run(ctx context.Context, t Task, pipeline []byte, w Responder)
-	// Drain makes the handler reject new work as the primary, except in transactions that are already open. It
-	// blocks until those transactions finish or ctx is canceled.
+	// Drain prepares for the node to give up the primary role. The handler stops acting as primary for new
+	// requests, but lets open transactions continue. Drain blocks until those transactions finish or ctx is
+	// canceled.
 	Drain(ctx context.Context)
 	// Forget closes the connections to the database at path, or to all databases if path is empty. A
 	// connection that is in use is closed later, when it is released.
@@ -97,8 +98,8 @@ func (s *server) control(f frame) {
 	default:
 		select {
 		case w.credits <- struct{}{}:
-		// The channel has room for every valid credit (permission to send one more chunk), because the node
-		// sends a credit only after consuming a chunk.
+		// The channel is full, so drop this permission to send another chunk. That should not happen: the node
+		// grants one permission per chunk that it has consumed, and the channel has room for all of them.
 		default:
 		}
 	}

@@ -8,18 +8,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is how late the kernel may end a sleep of the worker process on a host with at most two cores.
-// Linux's default is 50 µs.
+// timerSlack is how much the kernel may prolong the worker process's sleeps. Longer sleeps save CPU time,
+// because the Go runtime polls less often. The value is applied only on hosts with one or two cores; Linux's
+// default is 50 µs.
 const timerSlack = 500 * time.Microsecond
 
-// startProcess starts cmd. On a host with at most two cores, the process gets coarse timers.
+// startProcess starts the worker process. On a host with one or two cores, it raises the process's timer slack,
+// which lets the kernel prolong short sleeps.
 //
-// Whenever an idle worker calls SQLite, the Go runtime's monitor thread wakes up and polls every 20 µs, which
-// costs a fifth of the worker's CPU time for short queries. Timer slack slows that polling down. In return, a
-// long statement can delay other requests for about a millisecond before they move to another thread.
+// The purpose is to save CPU time. Whenever an idle worker calls SQLite, the Go runtime's monitor thread wakes
+// up and polls every 20 µs. For short queries, that polling takes a fifth of the worker's CPU time. Longer
+// sleeps mean fewer polls.
 //
-// On a larger host the worker uses several processors under load, and the scheduler then depends on precise
-// short sleeps to balance them.
+// The cost is latency. The same monitor thread notices a long SQLite call and moves waiting goroutines to
+// another thread. With longer sleeps, those goroutines can wait about a millisecond.
+//
+// Larger hosts keep the default slack. There the worker uses several processors, and the Go scheduler needs
+// precise short sleeps to balance them.
 func startProcess(cmd *exec.Cmd) error {
 	if runtime.NumCPU() > 2 {
 		return cmd.Start()

@@ -14,19 +14,21 @@ type Task struct {
 	// next request should come to this node.
 	Node string
 	Path string // Path of the database file.
-	// Primary is set if this node is the primary. If it is not set, the worker does not write. A permitted
-	// write then gets [StatusNeedsPrimary], provided that the request can be repeated on the primary.
+	// Primary is set if this node is the primary. On any other node the worker runs no writes. It responds with
+	// [StatusNeedsPrimary] if the request should be forwarded to the primary, and otherwise fails the write.
 	Primary bool
-	Write   bool          // the client has write permission
-	Open    bool          // the pipeline continues an open transaction
-	Form    hrana.Form    // response format
-	Time    time.Duration // if positive, overrides Limits.Idle and Limits.Time, and the timeouts for reads
-	Limits  Limits
-	// Arrival is the sequence number of the socket read that delivered the task, or zero if unknown. [Serve]
-	// sets it.
+	Write   bool       // the client has write permission
+	Open    bool       // the pipeline continues an open transaction
+	Form    hrana.Form // response format
+	// Time is the time limit that the client requested for its statements and transactions. If positive, it
+	// replaces the node's idle and total timeouts, for both reads and writes.
+	Time   time.Duration
+	Limits Limits
+	// Arrival numbers tasks in the order in which the worker received them. Tasks from the same socket read
+	// share a number, and zero means unknown. [Serve] sets it.
 	//
-	// After a task arrives, the SQL engine checks whether the database files were replaced. Tasks with the same
-	// or a lower Arrival had already arrived by then, so they can reuse the result of that check.
+	// The SQL engine must check whether the database files were replaced before a task arrived. The number lets
+	// one check serve all tasks that were already waiting.
 	Arrival uint64
 }
 

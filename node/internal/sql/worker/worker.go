@@ -71,21 +71,21 @@ type child struct {
 	longestIdle time.Duration
 }
 
-// ErrUnavailable means that the SQL request was not run. It is returned if no process could be started or
-// reached, or if the process is being drained. It is also returned if the context passed to [Worker.Run] was
-// canceled before sending, or its callback returned false.
+// ErrUnavailable means that an SQL request was never sent to the worker process, so it had no effect. For
+// example, the process could not be started, or the node is giving up the primary role.
 var ErrUnavailable = errors.New("this node cannot run SQL")
 
-// ErrKilled means that [Worker.Kill] or [Worker.Drain] killed the process before it responded. Unlike a
-// crash, this is not the pipeline's fault, so a pipeline that cannot write may be retried.
+// ErrKilled means that the node killed the worker process on purpose before an SQL request got its response.
+// Unlike a crash, this was not caused by the request, so a read-only request may be retried.
 var ErrKilled = errors.New("the SQL worker was stopped because the node's role changed")
 
 // Response is the worker's response to a pipeline.
 type Response struct {
 	Head
 	Body []byte
-	// Rows replaces Body if Length is negative or exceeds MaxChunk. The caller must close it. Canceling the
-	// context passed to [Worker.Run] interrupts a read that is waiting for data.
+	// Rows streams a response body that is larger than MaxChunk or of unknown length. If Rows is set, read it
+	// instead of Body, and close it afterward. Canceling the context passed to [Worker.Run] interrupts a
+	// blocked read.
 	Rows io.ReadCloser
 }
 
@@ -115,8 +115,8 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child, *call, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// The caller no longer allows this request, because the node is giving up the primary role. Check this
-	// first, so that the request does not restart a process that Kill has just stopped.
+	// A node that gives up the primary role first disallows requests, and then kills the worker process. Check
+	// for that before starting a process, so that a late request does not bring the worker back.
 	if !allowed() {
 		return nil, nil, fmt.Errorf("%w: it is no longer the primary", ErrUnavailable)
 	}
