@@ -96,8 +96,8 @@ func (e *statusError) Error() string { return fmt.Sprintf("%d %.300s", e.code, e
 // Unless the test kills primaries, it also checks that no response shows fewer rows than an earlier one. It is
 // not safe for concurrent use.
 type visitor struct {
-	// deaths is set if the test kills primaries. A response may then show fewer rows than an earlier one,
-	// because a failover can lose other simulated browsers' commits.
+	// deaths is set if the test kills primaries. A failover can lose commits, so a response may then show fewer
+	// rows than an earlier one.
 	deaths bool
 	w      *webCluster
 	id     int64
@@ -181,8 +181,8 @@ func (v *visitor) satisfied() bool { return v.writes > 0 && len(v.local) > 1 }
 // startVisitors starts the given number of simulated browsers. The deaths argument must be true if the test
 // kills primaries.
 //
-// The returned function stops the browsers and returns them. A browser that has not failed first completes a
-// minimum set of requests (see visitor.satisfied).
+// The returned function stops the browsers and returns them. It first waits until each browser has either
+// completed a minimum set of requests or failed.
 func (w *webCluster) startVisitors(size int, deaths bool) (end func() []*visitor) {
 	var (
 		wg   sync.WaitGroup
@@ -259,7 +259,8 @@ func TestProxy(t *testing.T) {
 	}
 	w.pause(time.Second)
 	for _, failed := range w.summarize("through deaths", end()) {
-		// A write may fail, because its outcome on the dead primary is unknown. A read must not.
+		// Only a failed read is an error. A write is allowed to fail, because the primary may die while
+		// handling it.
 		if failed[:3] == "GET" {
 			t.Error(failed)
 		}

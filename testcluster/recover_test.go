@@ -44,8 +44,8 @@ func TestRecoverLostMajority(t *testing.T) {
 		t.Errorf("recover beside a majority: %v", err)
 	}
 
-	// The following writer's commits reach only the primary and the node that is about to lose its data
-	// directory.
+	// Make commits that the surviving node will lack. That node is down now, so the commits reach only the
+	// other two nodes.
 	bank := w.writer(primary, "bank", "--rate", "200")
 	w.waitMore(bank, 50)
 	primary.Kill()

@@ -103,8 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	// Record the commits made so far, just after choosing the rollback target. The writers then make more
-	// commits, which are all newer than the target. The rollback must undo at least that many.
+	// The rollback target is now fixed. Note which commits exist so far, and let the writers add more. The
+	// rollback must undo at least as many commits as they add.
 	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)
@@ -139,9 +139,9 @@ func (a *archived) rollBackUnderLoad(by string) {
 	a.checkPreRollbackState(back.From, undone)
 }
 
-// checkPreRollbackState checks that the state before a rollback can still be restored from the archive. txid
-// identifies the last commit before the rollback. The restored database must contain every commit in the undone
-// argument, which the writers recorded before the rollback.
+// checkPreRollbackState checks that the archive can still restore the database as it was before a rollback. It
+// restores to txid, the last commit before the rollback. The result must contain the commits that the rollback
+// undid.
 func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")

@@ -55,7 +55,8 @@ func TestSQLLoadsAndExportsLargeData(t *testing.T) {
 		w.must(cmd.Start())
 		done := make(chan error, 1)
 		go func() { done <- cmd.Wait() }()
-		// Poll, because the peak that wait4 reports includes the memory of the test process before exec.
+		// Measure the client's peak memory use by polling /proc while it runs. The figure from wait4 would be
+		// too high, because it includes memory that the child shared with this test process before exec.
 		client := 0
 		for running := true; running; {
 			select {

@@ -181,9 +181,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// Repeat the scenario, up to four times in total, if the client gets OutcomeUnknown. That happens if
-		// the primary is killed before it reports the commit's position. It also happens if the election takes
-		// too long to ask a new primary whether the commit survived.
+		// The client may legitimately get OutcomeUnknown, which does not show whether its commit survived. For
+		// example, the primary may die before it reports the commit's position, or the election may take too
+		// long. In that case, repeat the scenario, up to four tries in all.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
 			s := m.open(m.replica, key)
@@ -197,7 +197,9 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 				})
 			})
 			old.Kill()
-			m.must(m.replica.Stop()) // Suspend the nonvoting replica, so that the voters cannot fetch the commit from it.
+			// This nonvoting replica may have received the dead primary's last commit. Suspend it, so that the
+			// voters cannot fetch that commit from it.
+			m.must(m.replica.Stop())
 			for _, n := range m.otherVoters(old) {
 				m.must(voters.back(n))
 			}

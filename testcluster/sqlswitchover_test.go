@@ -116,8 +116,9 @@ func TestUnconfirmedSQLWrite(t *testing.T) {
 	w.checkSQL(first, "n\n2", "SELECT count(*) AS n FROM notes")
 }
 
-// TestDisconnectCancelsForwardedWrite checks that the primary stops a write whose client has disconnected from
-// a follower, and so releases the write lock.
+// TestDisconnectCancelsForwardedWrite checks that a write is canceled when its client disconnects. The client
+// sends an endless INSERT to a follower, which forwards it to the primary. After the client disconnects, the
+// primary must release the write lock.
 func TestDisconnectCancelsForwardedWrite(t *testing.T) {
 	t.Parallel()
 	w := started(t, time.Minute, testcluster.Options{Size: 3, Args: calm})

@@ -105,7 +105,7 @@ func (s *steps) run(ctx context.Context, c *app.Conn, rate int) error {
 	}
 }
 
-// during commits transactions on the primary in the background while f runs. The rate is in commits per second.
+// during runs f while a background goroutine writes to the primary. The rate is in commits per second.
 func (s *steps) during(w *world, primary *testcluster.Node, rate int, f func()) {
 	w.t.Helper()
 	c := w.openDB(primary)

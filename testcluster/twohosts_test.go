@@ -17,8 +17,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/s3server"
 )
 
-// twoHosts is a cluster of two hosts in which the archive's object store casts the third vote in elections. It
-// tracks the rows that have been synced.
+// twoHosts is a test cluster of two hosts, in which the archive casts the third vote in elections. It records
+// the rows that a quorum has confirmed as durable, so that tests can check that those rows survive.
 type twoHosts struct {
 	*onS3
 	rows []int64
@@ -215,8 +215,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// Force the first upload to the archive, which is otherwise ten minutes away. The archive's object store
-	// serves as this cluster's third voter, but only after that upload.
+	// In this two-host cluster, the archive casts the third vote, but only after the first upload. Force an
+	// upload now, because this test sets the upload interval to ten minutes.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

@@ -80,8 +80,8 @@ func newUpgradeClusterOf(t *testing.T, programs map[string]string) *upgradeClust
 	return u
 }
 
-// install replaces n's binary with the given version by renaming, so that a running process keeps the file
-// it was started from.
+// install replaces the node's binary with the given version. It renames a new file over the old one, so a
+// running process is unaffected.
 func (u *upgradeCluster) install(n *testcluster.Node, version string) {
 	u.t.Helper()
 	tmp := n.Binary + ".new"

@@ -71,8 +71,8 @@ func (w *webCluster) caddyfile(number int, address, port string, behind map[*tes
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
-// behind returns a webCluster with the same nodes whose simulated browsers send every request to the web
-// server at address.
+// behind returns a view of the same cluster behind a web server. Simulated browsers that use this view send
+// every request to the given address.
 func (w *webCluster) behind(address string) *webCluster {
 	b := &webCluster{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {

@@ -21,9 +21,12 @@ func (w *world) memory(n *testcluster.Node) string {
 	return strings.Join(strings.Fields(strings.Join(lines, " ")), " ")
 }
 
-// TestTwoHostsAndWitness crashes the primary of a cluster of two data nodes and a witness. The other data
-// node must take over with all synced commits, explain why syncs now fail, and sync again once the crashed
-// node returns.
+// TestTwoHostsAndWitness checks failover in a cluster of two data nodes and a witness. After the primary
+// crashes, the other data node must take over with all confirmed commits.
+//
+// The witness stores no data, so new commits then exist on only one node. "lsnode sync", which waits until
+// commits are safely replicated, must fail and name the crashed node. It must succeed again once that node
+// returns.
 func TestTwoHostsAndWitness(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 2*time.Minute, testcluster.Options{})

@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// recordPayload is the size in bytes that a record's encoded pages must reach before Encode starts a new
-// record.
+// recordPayload is the target size of a record's page data, in bytes. Once a record reaches this size, Encode
+// starts a new one.
 const recordPayload = 256 << 10
 
 // Encode encodes a transaction as one or more records and calls the emit callback for each record. The callback

@@ -35,8 +35,8 @@ func Main(args []string, out, errs io.Writer) int {
 	if err := r.flagSet.Parse(args[1:]); err != nil {
 		return 2
 	}
-	// Print a first report now. Launcher.Start waits for it, and so returns only after the signal handler
-	// above is installed.
+	// Print a first report to tell the parent process that this one has started. The signal handler is already
+	// installed, so the parent can then safely send SIGTERM.
 	err := r.out.Encode(r.report)
 	if err == nil {
 		err = r.supervise(ctx, apps[args[0]])

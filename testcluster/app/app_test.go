@@ -266,9 +266,9 @@ import os; os._exit(0)`, db, fmt.Sprint(version)).CombinedOutput()
 	}
 }
 
-// The function Windows turns a log of write attempts into the time intervals in which a node accepted writes.
-// It ignores attempts that overlap an interval that the caller excludes, and no result spans an excluded
-// interval.
+// TestWindowsExcept checks the computation of the periods in which a node accepted writes, from a log of write
+// attempts. The caller can exclude time ranges. Attempts in an excluded range must be ignored, and no returned
+// period may extend across such a range.
 func TestWindowsExcept(t *testing.T) {
 	notes := filepath.Join(t.TempDir(), "windows")
 	text := "S\nW 10 11\nW 20 21\nR 30 31\nW 40 41\nW 50 51\nW 60 61\nS\nW 70 71\nW 8"

@@ -205,15 +205,16 @@ func (w *writer) committed(seq int64) error {
 		return err
 	}
 	if w.ack == nil || w.ack() != nil {
-		// The sync was skipped or failed. That is not an error, but the commit is not logged as synced.
+		// The commit succeeded, but no quorum has confirmed it. That is not an error, so return without logging
+		// a confirmation.
 		return nil
 	}
 	w.report.Synced++
 	return w.log.Synced(seq, Clock())
 }
 
-// abort rolls back the transaction. If the rollback succeeds, it marks commit seq as aborted in the
-// writer's commit log, if there is one.
+// abort rolls back the transaction with the given sequence number. If the writer keeps a commit log, abort
+// records the rollback there.
 func (w *writer) abort(seq int64) error {
 	if err := w.exec("ROLLBACK"); err != nil {
 		return fmt.Errorf("roll back: %w", err)

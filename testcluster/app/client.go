@@ -64,9 +64,12 @@ var pythonReader string
 // lineClient reads through a subprocess, the sqlite3 shell or Python, that responds to each query line with
 // one line of output. These programs use their own SQLite library, typically a different version from ours.
 type lineClient struct {
-	argv        []string
-	queryInput  string // input that runs the query
-	reopenInput string // input that reopens the connection; if empty, the process is restarted
+	argv []string
+	// queryInput is the text to write to the subprocess's stdin to make it run the query.
+	queryInput string
+	// reopenInput is the text to write to the subprocess's stdin to make it reopen the database. If it is
+	// empty, the subprocess is restarted instead.
+	reopenInput string
 
 	cmd    *exec.Cmd
 	in     io.WriteCloser

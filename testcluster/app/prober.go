@@ -105,8 +105,9 @@ func (r *run) probe(c *Conn) (note string, err error) {
 	from := Clock()
 	err = c.Exec("BEGIN IMMEDIATE")
 	if err == nil {
-		// On a connection that has seen the database as read-only, BEGIN IMMEDIATE only starts a read transaction.
-		// It takes a write statement, even one that matches no rows, to get the error.
+		// A successful BEGIN IMMEDIATE does not prove that the database is writable. If the connection has seen
+		// the database as read-only, it merely starts a read transaction. So run an UPDATE that matches no
+		// rows, which fails with SQLITE_READONLY in that case.
 		if err = c.Exec("UPDATE meta SET value=value WHERE name IS NULL"); err != nil {
 			err = errors.Join(err, c.Exec("ROLLBACK"))
 		}

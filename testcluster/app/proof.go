@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// proofSchema creates the tables for testing the change log: one for each kind of primary key, with a
-// cascading delete and a trigger. The table "proof" stores their checksums.
+// proofSchema creates the tables for testing change data capture. They cover several kinds of primary key, a
+// cascading delete and a trigger. The table "proof" stores a checksum of each of the other tables.
 const proofSchema = `
 CREATE TABLE IF NOT EXISTS proof(name TEXT PRIMARY KEY, sum INTEGER);
 CREATE TABLE IF NOT EXISTS parent(id INTEGER PRIMARY KEY, v);

@@ -151,8 +151,10 @@ func (r *run) readOnce(c client, n int64, notes io.Writer) error {
 	return nil
 }
 
-// Look is one observation by a reader. At is the time on [Clock]. Seq is the sum of the writers' last
-// sequence numbers, or negative if the file was missing.
+// Look is the result of one read of the test database. At is the time of the read, from [Clock].
+//
+// Seq shows how recent the data was. Each writer numbers its commits, and Seq is the sum of each writer's
+// latest number. It is negative if the database file was missing.
 type Look struct {
 	At, Seq int64
 }
@@ -175,8 +177,8 @@ func Looks(path string) (looks []Look, err error) {
 	return looks, nil
 }
 
-// waitForTables blocks until the database and its tables exist or ctx is done. Without --reopen it returns
-// immediately.
+// waitForTables blocks until the database and its tables exist or ctx is done. It waits only if the --reopen
+// flag is set, which tells the application to tolerate a missing database.
 func (r *run) waitForTables(ctx context.Context) error {
 	for r.reopen && ctx.Err() == nil {
 		c, err := Open(r.db, Settings{Busy: time.Second})

@@ -14,8 +14,10 @@ import (
 // Page is the JSON response of the web application.
 type Page struct {
 	Node string `json:"node"` // the application's --name
-	Seq  int64  `json:"seq"`  // highest sequence number among the requesting client's notes
-	All  int64  `json:"all"`  // number of notes from all clients
+	// Seq is the highest sequence number among the rows that the requesting client has written, or 0 if there
+	// are none.
+	Seq int64 `json:"seq"`
+	All int64 `json:"all"` // number of notes from all clients
 }
 
 // runWeb serves a database of notes over HTTP, like a small web application that is unaware of other nodes.

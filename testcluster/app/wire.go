@@ -46,8 +46,9 @@ func runMark(ctx context.Context, r *run) error {
 	return nil
 }
 
-// runSpot watches the --db file, whose first page holds a sequence number that runMark increments.
-// [Report.Values] holds the [Clock] time at which each number, or a higher one, was first seen.
+// runSpot measures when writes to the --db file become visible. Another process writes the numbers 1, 2, 3, ...
+// to the start of the file, and runSpot records the arrival time of each in [Report.Values]. If it misses a
+// number, that number gets the time of the next one seen.
 func runSpot(ctx context.Context, r *run) error {
 	return r.eachMark(ctx, func(page []byte) error {
 		now, seq := Clock(), int64(binary.LittleEndian.Uint64(page))
@@ -58,8 +59,8 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry watches the --db file, whose first page holds a sequence number that runMark increments. Whenever it
-// sees a new number, it sends that page over TCP to the process that runs runLand.
+// runCarry is the sender in a benchmark of the fastest possible replication, without lsnode. It watches the
+// --db file and sends the first page over TCP whenever the counter in that page changes.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {

@@ -234,7 +234,7 @@ func TestDescribeMachine(t *testing.T) {
 	}
 }
 
-// copyFile produces an identical file.
+// TestCopyOverTLS checks that a file sent over a TLS connection arrives unchanged.
 func TestCopyOverTLS(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/a", bytes.Repeat([]byte("page"), 100_000), 0o644); err != nil {
@@ -252,7 +252,7 @@ func TestCopyOverTLS(t *testing.T) {
 	}
 }
 
-// damage corrupts 1% of the pages and never the first one.
+// TestDamage checks that the damage function corrupts 1% of a file's pages and leaves the first page intact.
 func TestDamage(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	if err := os.WriteFile(path, make([]byte, 1000*pageSize), 0o644); err != nil {

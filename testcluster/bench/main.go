@@ -47,10 +47,11 @@ type settings struct {
 	Rounds int    `json:"rounds"`
 	// Runs is the number of failovers measured for each kind of failure. The "many" benchmark uses at most
 	// five.
-	Runs       int           `json:"runs"`
-	Handovers  int           `json:"handovers"` // number of switchovers in the "switchover" benchmark
-	Time       time.Duration `json:"time"`      // duration of one measurement; some benchmarks scale it
-	Span       time.Duration `json:"span"`      // how long S3 requests are counted, both idle and under load
+	Runs      int           `json:"runs"`
+	Handovers int           `json:"handovers"` // number of switchovers in the "switchover" benchmark
+	Time      time.Duration `json:"time"`      // duration of one measurement; some benchmarks scale it
+	// Span is the duration of each measurement that counts S3 requests.
+	Span       time.Duration `json:"span"`
 	SizeMB     int64         `json:"size_mb"`   // size of a large database, in MB
 	Databases  int           `json:"databases"` // maximum number of databases
 	Followers  int           `json:"followers"` // maximum number of followers

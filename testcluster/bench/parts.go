@@ -123,9 +123,8 @@ func (b *bench) rounds(n int, measure func(round, i int) error) error {
 // shortRoundsFactor is the factor by which shortRounds multiplies the number of rounds.
 const shortRoundsFactor = 4
 
-// shortRounds measures n configurations in shortRoundsFactor times the usual number of rounds. Use it to detect
-// differences of a few percent. The machine's speed fluctuates by more than that, so small differences show
-// only over many rounds.
+// shortRounds compares n configurations over more rounds than usual. Callers shorten each measurement to
+// compensate. The machine's speed fluctuates, so a difference of a few percent shows only over many rounds.
 func (b *bench) shortRounds(n int, measure func(round, i int) error) error {
 	return b.manyRounds(shortRoundsFactor*b.Rounds, n, measure)
 }

@@ -12,8 +12,8 @@ import (
 type contender struct {
 	name string
 	db   string
-	// aims holds the targets for a ratio: this configuration's result divided by that of the comparison's first
-	// configuration.
+	// aims holds this configuration's performance targets. Each target is a ratio to the benchmark's baseline,
+	// such as SQLite without replication.
 	aims []aim
 }
 

@@ -138,9 +138,11 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 	return primary, err
 }
 
-// waitSyncable retries "lsnode sync" on n for up to a minute, until the command succeeds. The command can fail
-// after the other host goes down, when n needs the archive's vote for a quorum. If the archive's object store
-// is slow, n's lease may expire before n has renewed it there. Then n must be elected again.
+// waitSyncable retries "lsnode sync" on n for up to a minute, until the command succeeds.
+//
+// Retries are needed just after the other host of a two-host cluster goes down. The primary must then renew its
+// lease through the archive. If the archive is slow, the lease expires, and the command fails until the node is
+// reelected.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")

@@ -155,8 +155,8 @@ func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, 
 		}
 		rows, err := oracle.Rows(ctx, filepath.Join(filepath.Dir(path), e.File))
 		if err != nil {
-			// Skip an unreadable file. The history check reports commits that only this file contains as
-			// missing.
+			// Skip an unreadable file. If it held the only copy of a commit, the final checks report that
+			// commit as lost.
 			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: e.ID, Commits: e.Logged + e.Uncaptured, Exact: e.Exact}
@@ -166,7 +166,9 @@ func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, 
 	return nil
 }
 
-// collectReplaced records the rows in files that a node renamed to make room for its replica.
+// collectReplaced adds the contents of a node's old database files to the test history. When lsnode finds an
+// unrelated file at a replica's path, it renames that file to *.replaced-*. Such a file may hold commits that
+// exist nowhere else.
 func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, database string,
 	crcs map[oracle.Key]uint32) error {
 	files, err := filepath.Glob(n.DB(database) + ".replaced-*[0-9]")
@@ -176,8 +178,8 @@ func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, dat
 	for _, path := range files {
 		rows, err := oracle.Rows(ctx, path)
 		if err != nil {
-			// Skip an unreadable file. The file that lsnode renamed to make room for its replica need not be a
-			// valid database.
+			// Skip an unreadable file. lsnode sets aside files that it finds at a replica's path, and they need
+			// not be valid databases.
 			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}

@@ -24,18 +24,18 @@ type displacement struct {
 	idle        bool // stop the host's applications before changing the files
 	down        bool // stop the applications and lsnode before changing the files
 	busy        bool // Never stop the applications, so that their connections stay open.
-	// followerOnly restricts the fault to followers. On the primary, the application would commit to the
-	// replacement file.
+	// followerOnly is true if the test must not replace the database file this way on the primary. There, the
+	// application would keep writing, and its commits would go into the wrong file.
 	followerOnly bool
-	// mixed is true if SQLite may read a mixture of the old database file and its replacement, such as the
-	// replacement combined with the old WAL. It is also set at run time if applications keep the old file open,
-	// because they may write to the replacement's WAL.
+	// mixed is true if SQLite may combine the replacement database file with the old file's WAL. Such a mix can
+	// destroy commits that the test made to the replacement, so the final checks tolerate their loss.
 	//
-	// If mixed is true, the checks at the end of the run tolerate the loss of commits made to the replacement.
+	// The test also sets mixed whenever it leaves the applications running, because they keep the old file
+	// open.
 	mixed bool
-	// inPlace marks a fault that overwrites the existing database file and leaves its WAL in place. On a
-	// follower, SQLite may then combine the new content with the old WAL. The checks at the end of the run
-	// therefore tolerate the loss of commits made to the replacement, unless the fault targets the primary.
+	// inPlace is true if the fault overwrites the existing database file and leaves its WAL. On a follower,
+	// SQLite may then apply the old WAL to the new content, which can destroy commits in that content. The
+	// final checks tolerate this loss unless the fault targets the primary.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
@@ -68,7 +68,7 @@ var (
 			return command("cp", d.replacement, d.path)
 		}}
 	// walRemoved deletes the -wal file while applications keep the -shm file open. The WAL index in the -shm
-	// file then lists frames that no longer exist. fileCopiedSlowly has the same effect.
+	// file then lists frames that no longer exist.
 	walRemoved = displacement{description: "left with an index whose WAL was removed", busy: true, mixed: true,
 		do: func(_ *injector, d displacementTarget) error { return removeSuffixed(d.path, "-wal") }}
 	fileCopiedSlowly = displacement{description: "overwritten slowly, as by scp", busy: true, mixed: true, prepare: (*injector).makeDivergedBackup,
@@ -82,8 +82,8 @@ var (
 		if err == nil {
 			err = app.Prepare(d.path, a.Accounts)
 		}
-		// This fault removes the database file and creates a new one, as an application would. These errors
-		// mean that lsnode recreated the file first, which is not a failure.
+		// lsnode restores a deleted replica automatically, so it races with this attempt to create a new
+		// database at the same path. These errors mean that lsnode won the race, which is not a failure.
 		if app.IsReadonly(err) || app.IsBusy(err) || app.IsCantOpen(err) {
 			return nil
 		}
@@ -94,8 +94,8 @@ var (
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"), command("cp", d.replacement, d.path))
 		}}
 	fileRestoredWAL = displacement{description: "restored from a backup with its WAL", idle: true, prepare: (*injector).makeHotBackup,
-		// Copy the backup's database file and its WAL with one cp, to keep the delay between them short. A
-		// process that opens the database during that delay would pair it with a different WAL.
+		// Copy the database file and its WAL with a single cp, so that they arrive almost together. A process
+		// that opened the database before the WAL arrived would create its own WAL.
 		do: func(_ *injector, d displacementTarget) error {
 			return errors.Join(removeSuffixed(d.path, "-wal", "-shm"),
 				command("cp", d.replacement, d.replacement+"-wal", filepath.Dir(d.path)))
@@ -191,21 +191,20 @@ func displaceOnce(hows []displacement) func(*injector) error {
 		if err == nil && role == "the primary" {
 			old := d.node
 			if how.down {
-				// Setting old to nil makes awaitTakeover accept a commit on any node. The restarted primary may
-				// download the database again and win the next election.
+				// The test has killed and restarted the primary, which may win the next election. So wait for
+				// writes to resume on any node, including the old primary.
 				old = nil
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		// Give the node time to notice that its database file was replaced. Until then, reads may return pages
-		// from the old WAL, so the file can appear to be an up-to-date replica.
+		// The test has replaced the database file, but SQLite may still read recent pages from the old WAL. The
+		// replica can then look repaired before it is. Give the node time to notice the replacement.
 		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// The next step treats the node as recovered once its database contains a known row. The file that
-			// the fault left behind may already contain that row. So first wait until the node serves its
-			// databases, which shows that lsnode has dealt with that file.
+			// Wait until the node serves its databases again before checking that it has repaired its replica.
+			// That check only looks for a recent row, so it could pass on the file that the test tampered with.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -292,8 +291,8 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the index of the test writer that commits to replacement files, which do not belong to the
-// cluster. It is the highest index that fits in the last two digits of a writer ID (see [scenario.worker]).
+// foreignWorker is the index of the test writer that commits to database files outside the cluster. A writer's
+// ID ends in its index plus one, so this writer's ID ends in 99.
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -310,11 +309,11 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 	return err
 }
 
-// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that the commit
-// added. Backups taken earlier lack that row. So after a fault replaces a replica with such a backup, the row's
-// return shows that lsnode has repaired the replica.
+// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that it added.
+// If a commit does not reach all nodes, as after a failover, it tries a later one.
 //
-// If a commit does not reach all nodes, as after a failover, awaitMarkerCommit tries a later one.
+// The row serves as a marker, because earlier backups lack it. The test replaces a replica with such a backup.
+// When the row reappears, lsnode has repaired the replica.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)
@@ -365,8 +364,7 @@ func (a *injector) awaitStarted(n *testcluster.Node) error {
 	}
 }
 
-// awaitShipped waits until the latest commit at d.path has been replicated to one other node, the one after
-// d.node in a.Nodes.
+// awaitShipped waits until the latest commit in the target database also exists on a second node.
 func (a *injector) awaitShipped(d displacementTarget) error {
 	row, err := newestCommit(d.path)
 	if err != nil {

@@ -208,8 +208,8 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the periods in which a fault was allowed to disturb reads on a node. It writes the
-// periods to the run's history file, so that the final checks ignore those reads.
+// closeExceptions turns the read checks back on. A fault can exempt a node from those checks until the cluster
+// has recovered. closeExceptions ends each such exemption and records it in the run's history file.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()

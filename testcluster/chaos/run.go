@@ -134,8 +134,8 @@ func newScenario(o Options, p Plan, dir string) (*scenario, fault, error) {
 	if s.Cluster, err = testcluster.New(up.Options); err != nil {
 		return nil, f, err
 	}
-	// List only the workload's databases. The extra idle databases that a fault may add get no load and are not
-	// checked.
+	// Some faults add idle databases to the cluster. Leave them out of s.Databases, so that the test neither
+	// writes to them nor checks them.
 	s.Databases = work.databases
 	for _, n := range s.Nodes {
 		run.Nodes = append(run.Nodes, n.Name)

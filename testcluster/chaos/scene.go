@@ -44,7 +44,9 @@ type host struct {
 	unrecorded []*app.Child          // applications that keep no commit log, such as the checkpointer
 	probers    map[string]*app.Child // applications that record when the node accepts writes, by database
 	readers    map[string]*app.Child // applications that read the node's databases, by database name
-	strays     int                   // number of writers that the stray-write fault has started on this host
+	// strays counts the writers that the test has started on this host to write directly to a follower's
+	// replica.
+	strays int
 }
 
 // setup holds the settings that a fault may adjust before the cluster is created.

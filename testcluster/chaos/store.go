@@ -17,7 +17,8 @@ import (
 // s3Down is the name of the fault that makes the S3 server unavailable.
 const s3Down = "s3-down"
 
-// storeAddress is where the S3 server listens.
+// storeAddress is where the S3 server listens in the nodes' virtual network. Two-host clusters use a loopback
+// address instead.
 const storeAddress = testcluster.HubAddress + ":9000"
 
 // store is the S3 server that the cluster archives to.

@@ -21,9 +21,7 @@ type Row struct {
 	// Excepted counts the lost commits that are expected because of an injected fault. Such a commit was made
 	// on a node that was not primary, while the fault prevented lsnode from blocking writes there.
 	Excepted int `json:"excepted"`
-	// AtLeast counts the files of discarded commits for which lsnode reports only "at least N commits", or no
-	// number at all. These files are quarantine entries and database files that lsnode renamed to make room for
-	// a replica.
+	// AtLeast counts the files in which lsnode saved lost commits without reporting exactly how many.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

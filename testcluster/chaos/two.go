@@ -44,8 +44,8 @@ func (u *setup) withTwoDisks(o Options) {
 	u.withDisks(o)
 }
 
-// startProxies starts one S3 proxy per node and configures the node to archive through it. It does nothing
-// unless the S3 server listens on loopback, as in a two-host cluster.
+// startProxies gives each node its own proxy to the S3 server, so that a fault can disrupt one node's access to
+// the archive. It does nothing unless the test uses a two-host cluster.
 func (s *scenario) startProxies() error {
 	if s.store == nil || !s.store.onLoopback {
 		return nil
@@ -75,10 +75,11 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two wraps a fault for a cluster of two hosts, in which the archive (an object store) casts the third vote.
-// Before it injects the fault, the wrapper waits until both hosts are up and the archive is a voter. Half of
-// the time it also waits until the hosts no longer need the archive's vote for a quorum. That takes a few
-// seconds after a host returns.
+// two returns a function that waits until a two-host cluster is ready, and then injects the given fault. The
+// cluster is ready when both hosts are up and the archive acts as the third voter.
+//
+// After a host returns from an outage, the primary keeps relying on the archive's vote for a few seconds. Half
+// of the time, the function waits for that phase to end.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0

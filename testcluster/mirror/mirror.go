@@ -37,8 +37,9 @@ type Mirror struct {
 	Moves        int      // number of times that Follow has moved on to the next node
 	Begins       int      // number of "begin" events, each of which starts a full snapshot
 	BeginReasons []string // the reason given in each "begin" event
-	// Events maps the ID of each change event to the CRC-32 of its data. It omits events received during a
-	// snapshot, and events of several transactions that a node merged into one.
+	// Events maps the ID of each change event to the CRC-32 of its data, for comparing the streams of different
+	// nodes. It omits events that can differ between nodes. Those occur while a node sends all existing rows,
+	// or when it combines several transactions into one.
 	Events map[string]uint32
 	Proved int // number of times that a mirrored table matched the checksum stored by the writer
 
@@ -46,11 +47,12 @@ type Mirror struct {
 	at         walstream.Position
 	inSnapshot bool                             // set while the stream is sending all existing rows
 	rows       map[string]map[string]oracle.Row // mirrored rows, by table and key
-	proofs     map[string]uint32                // table checksums stored by the writer
-	balances   map[string]int64                 // balance per account
-	sum        int64
-	total      int64
-	register   map[oracle.Key]uint32
+	// proofs maps a table's name to its expected checksum, which the test application stores in the database.
+	proofs   map[string]uint32
+	balances map[string]int64 // balance per account
+	sum      int64
+	total    int64
+	register map[oracle.Key]uint32
 }
 
 // New returns an empty mirror of the named database.
@@ -80,7 +82,7 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 	until func() walstream.Position) error {
 	for i := first; ctx.Err() == nil; i++ {
 		n := nodes[i%len(nodes)]
-		// Ignore the error: without a token the node rejects the request, and the loop tries the next node.
+		// If the token file is unreadable, the node rejects the request, and Follow moves on to the next node.
 		token, _ := os.ReadFile(filepath.Join(n.DataDir, api.TokenFile))
 		client := &api.Client{Address: n.HTTP, Token: strings.TrimSpace(string(token)),
 			HTTP: &http.Client{Transport: &http.Transport{DialContext: n.Dial, DisableKeepAlives: true}}}
@@ -103,8 +105,9 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// An event ID contains "-0." if the node merged several transactions into one. The next node may not
-		// have merged them, so do not resume from such an ID. Request all rows again instead.
+		// A node can combine several transactions into one, and the IDs of the resulting events contain "-0.".
+		// Another node may not know such an ID. So forget it before switching nodes, which makes the stream
+		// start over with all rows.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -177,8 +180,9 @@ func (m *Mirror) Apply(c api.Change) error {
 		return m.checkInvariants()
 	case "change":
 		// Record the event's checksum, so that [Mirror.Same] can check that other nodes sent the same event.
-		// Skip events that are specific to one node: those sent during a snapshot, and those of merged
-		// transactions, whose IDs contain "-0.".
+		//
+		// Skip events that can differ between nodes. Those occur while a node sends all existing rows, or when
+		// it combines several transactions into one. In the latter case the ID contains "-0.".
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}

@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/mirror"
 )
 
-// Applying an event whose ID is not a bookmark (an encoded commit position) leaves the mirror's position
-// unchanged.
+// TestApplyWithoutBookmark checks that Apply accepts an event whose ID does not encode a database position. The
+// position that the Mirror reports must stay zero.
 func TestApplyWithoutBookmark(t *testing.T) {
 	for _, id := range []string{"", "start", "a-b"} {
 		m := mirror.New("app")

@@ -29,16 +29,18 @@ var seedFlag = flag.Uint64("seed", 0, "seed of TestMirrorsMatchDatabase; default
 const stepLimit = 90 * time.Second
 
 // TestMirrorsMatchDatabase checks that a consumer can rebuild exactly the rows of a database from change events
-// alone.
+// alone. The consumers are three webhooks and several stream readers, which keep switching among three nodes.
 //
-// Three lsnode processes serve three webhook sinks and several stream readers. The readers keep moving between
-// the nodes. Each step creates a random table. Two new readers then request all existing rows and disconnect
-// partway through that table, unless their filter excludes it. The step applies a schema migration, reconnects
-// those readers, makes random writes, and compares every consumer with the database.
+// Each step of the test does the following:
 //
-// One pass has a step for each migration. It also has a step for each cluster disturbance, such as a failover,
-// combined with a random migration. The steps run in random order. There are two passes, or twenty with
-// LSNODE_LONG=1.
+//   - It creates a random table.
+//   - It starts two new readers, and interrupts them while they download the existing rows.
+//   - It applies a schema migration. Some steps then disturb the cluster, for example with a failover.
+//   - It reconnects the two readers and makes random writes.
+//   - It compares every consumer with the database.
+//
+// One pass covers every migration and every kind of disturbance, in random order. There are two passes, or
+// twenty with LSNODE_LONG=1.
 //
 // The -seed flag repeats the SQL and the order of the steps, but not the timing. Steps are subtests, so -run
 // selects them.
@@ -232,9 +234,9 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto makes consumer c read only part of a snapshot, the initial transfer of all existing rows. It
-// connects c to a random node and disconnects after the given number of rows of the table. If c's filter
-// excludes the table, c reads the whole snapshot.
+// readInto interrupts a consumer partway through its initial download of all rows. It connects the consumer to
+// a random node, and disconnects once the given number of rows has arrived from the table named in the
+// arguments. If the consumer does not subscribe to that table, the download completes.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {

@@ -24,8 +24,9 @@ type Found struct {
 	Lost    []Key // rows that are absent, and whose writer never learned whether the commit succeeded
 }
 
-// Err returns an error if f.Missing, f.Phantom or f.Wrong is not empty. A row whose commit has an unknown
-// outcome may be present or absent.
+// Err returns an error if the database lacks a committed row, has a row that was never committed, or has a row
+// with the wrong content. If a writer never learned whether its commit succeeded, that row may be present or
+// absent.
 func (f Found) Err() error {
 	if len(f.Missing)+len(f.Phantom)+len(f.Wrong) == 0 {
 		return nil

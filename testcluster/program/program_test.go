@@ -59,8 +59,8 @@ func checkOutput(t *testing.T, module, want string, flags ...string) (path strin
 	return path
 }
 
-// Build reflects the module's current sources and flags, reuses cached binaries, and leaves earlier
-// binaries intact.
+// TestBuild checks that Build produces a new binary when the sources or flags change, and otherwise reuses the
+// cached one. A rebuild must leave earlier binaries intact.
 func TestBuild(t *testing.T) {
 	a, b := module(t, "a"), module(t, "b")
 	first := checkOutput(t, a, "a")

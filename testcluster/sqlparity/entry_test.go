@@ -256,7 +256,8 @@ func asExec(u unit, want outcome) outcome {
 	} else if u[0].changesRows() {
 		value = r.changed
 	} else if strings.HasPrefix(u[0].sql, "CREATE VIRTUAL") {
-		value = anything{} // Accept any count, because it may include rows that the virtual table's module inserts.
+		// Accept any number of changed rows. Creating a virtual table can insert rows into its internal tables.
+		value = anything{}
 	}
 	return outcome{results: []result{{rows: [][]any{{value}}}}}
 }

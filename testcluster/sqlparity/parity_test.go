@@ -67,7 +67,8 @@ func seeds() []uint64 {
 	return all
 }
 
-// startCluster starts a primary and a follower with one database for each entry point.
+// startCluster starts a primary and a follower. It creates a separate database for each way of sending SQL that
+// the tests cover.
 func startCluster(t *testing.T) *testcluster.Cluster {
 	if testing.Short() {
 		t.Skip("starts a cluster")
@@ -130,8 +131,9 @@ func TestSameAsSQLite(t *testing.T) {
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	// Enable foreign keys in the sqlite3 shell, as lsnode does by default. The SQL function lsnode_exec follows
-	// its caller's setting instead, so test it with foreign keys on for even seeds and off for odd seeds.
+	// lsnode enforces foreign keys by default, so enable them in the sqlite3 shell too. The SQL function
+	// lsnode_exec is different: it uses the setting of the connection that calls it. Test that function with
+	// foreign keys on for even seeds and off for odd seeds.
 	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""
@@ -148,7 +150,9 @@ func checkScript(c client, e entryPoint, seed uint64) {
 		}
 		got := e.run(c, u)
 		if e.name == "terminal" && want.failure == "" && len(got.results) == len(u) {
-			got.failure = "" // There was no error: the captured screen output holds only prompts, echoed input and results.
+			// A terminal session returns its whole screen output as the error text. Every statement succeeded
+			// here, so clear that text.
+			got.failure = ""
 		}
 		if difference := compare(u, got, want, e.name != "exec"); difference != "" {
 			t.Fatalf("%.3000s\nin\n%.3000s", difference, u.text())

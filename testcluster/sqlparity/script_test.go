@@ -44,7 +44,8 @@ func literal(v any) string {
 			return fmt.Sprintf("(%.0f*9e999)", math.Copysign(1, v))
 		}
 		scale := int64(1)
-		// The loop ends, because generated reals have the form n/2^k with k < 62.
+		// Double the scale until v*scale is an integer. The test generates only floats that are an integer
+		// divided by at most 2^61, so the scale cannot overflow.
 		for v*float64(scale) != math.Trunc(v*float64(scale)) {
 			scale *= 2
 		}

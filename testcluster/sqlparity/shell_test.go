@@ -20,8 +20,9 @@ type result struct {
 // that stopped the group.
 type outcome struct {
 	results []result
-	// failure is the error text, or "" if every statement succeeded. For a session on a terminal, it starts out
-	// as the entire screen output, even without an error.
+	// failure is the error text, and is normally empty if every statement succeeded. A terminal session is the
+	// exception. It always stores its whole screen output here, and the caller decides whether a statement
+	// failed.
 	failure string
 }
 

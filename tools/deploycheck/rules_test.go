@@ -118,7 +118,8 @@ func alerts(t *testing.T, s series) []string {
 func TestAlerts(t *testing.T) {
 	tests := map[string]struct {
 		changes series
-		also    []string // other alerts that the same changes trigger
+		// also lists the other alerts that are expected to fire in this test case.
+		also []string
 	}{
 		"LsnodeDown":                       {series{`up{instance="n2"`: "1x10 0x110"}, nil},
 		"LsnodeNoPrimary":                  {series{`lsnode_role{instance="n1"`: "1x10 0x110", `lsnode_lease_remaining_seconds{instance="n1"`: "0x120"}, nil},

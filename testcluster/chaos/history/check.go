@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	// MaxReadGap limits the time between two consecutive results of a reader of a replica. To allow for a slow
-	// machine, the checker adds the longest such time measured on a database that lsnode does not manage, at
-	// about the same moment.
+	// MaxReadGap is the longest that a reader of a replica may wait between two results. On a slow machine, the
+	// checker extends the limit by the delay that it sees on a plain SQLite database.
 	MaxReadGap = time.Second
 	// maxCrowdedGap limits the time between two results of a reader if the run is marked as running on a busy
 	// machine. It replaces MaxReadGap there, because the scheduler may delay one reader but not another.
@@ -29,21 +28,21 @@ const (
 	maxDiscardDelay = 30 * time.Second
 )
 
-// Check returns a description of each violation in a run, or nothing if there is none. It checks that:
+// Check returns a description of each violation in a test run, or nil if there is none. It checks these rules:
 //
-//   - every commit with an acknowledged sync (confirmation that a quorum has it on disk) is in every replica;
-//   - every other successful commit is in the replicas or in quarantine (where a node saves commits that it
-//     discards), unless it was made while the database file was removed or replaced;
-//   - quarantine entries count their commits exactly, or give a lower bound if they say so;
-//   - no replica contains commits from a replacement file;
-//   - no replica contains a row that was never committed, has the wrong content, or was begun locally on one
-//     node while another accepted writes;
-//   - all replicas of a database are identical, and so is the database restored from the archive, if there is
-//     one;
-//   - no two nodes accepted writes to a database at the same time;
-//   - readers never failed, never waited much longer than readers of a database without lsnode, and never saw
-//     data revert except at an epoch change or after commits were quarantined;
-//   - the cluster recovered automatically.
+//   - A commit that a quorum confirmed is in every replica.
+//   - Any other successful commit is in the replicas, or a node has set it aside in quarantine. Commits made
+//     while the test had removed or replaced the database file are exempt.
+//   - Each quarantined file has the number of lost commits that lsnode reports. A number marked as inexact is a
+//     lower bound.
+//   - No replica contains commits from a database file that the test swapped in.
+//   - Every row in a replica was committed and has the right content.
+//   - No replica contains a commit that an old primary began after another node had taken over.
+//   - All replicas of a database are identical, and match the restore from the archive if there is one.
+//   - No two nodes accepted writes to a database at the same time.
+//   - Readers never failed, and never waited much longer than readers of a plain SQLite database.
+//   - Readers saw older data reappear only at an epoch change or after commits were quarantined.
+//   - The cluster recovered automatically.
 //
 // An [Exception] in the history exempts a node from some of these checks for a period.
 func Check(h *History) []string {
@@ -190,9 +189,11 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 	}
 }
 
-// displaced reports whether a commit was made while a fault had removed or replaced the database file on the
-// commit's node. An earlier commit to the replacement file also counts if SQLite may have combined that file
-// with the wrong WAL.
+// displaced reports whether a commit may be lost because the test removed or replaced the database file on its
+// node. That applies to commits made between the fault and the repair.
+//
+// It also applies to the commits that prepared the replacement file, if SQLite may have combined that file with
+// the wrong WAL.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -204,8 +205,8 @@ func (c *checker) displaced(commit Commit) bool {
 	})
 }
 
-// checkForeignCommits reports commits in a replica that came from a file that never belonged to the
-// cluster.
+// checkForeignCommits reports commits that have leaked into a replica from outside the cluster. Some faults
+// overwrite a node's database with a different file, and lsnode must never replicate that file's commits.
 func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	var found []oracle.Key
 	for k := range f.keys() {
@@ -298,24 +299,26 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists the events that allow a replica to revert to an older state: the replica entered a new epoch, or
-// its node saved commits in quarantine in order to discard them. When a reader has seen a revert, the checker
-// removes the matching event, so that it cannot excuse a second revert.
+// epochs lists the occasions on which a replica may legitimately go back to older data. This can happen when a
+// new epoch starts, or when the node discards commits that the cluster does not have. The checker uses each
+// element at most once.
 type epochs []Epoch
 
-// consumeChange reports whether a reader was allowed to see a replica revert to an older state in the given
-// period. A revert is allowed if e records that the node changed epoch or discarded commits at about that time.
-// consumeChange removes the matching record, so that it cannot excuse a second revert.
+// consumeChange is called when a replica went back to older data between the two given times. It reports
+// whether an epoch change or a discarding of commits explains that. It removes the event that it finds, so that
+// one event cannot explain two such cases.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume searches e for an event that explains why a replica reverted to an older state in the given period.
-// It removes the event and reports whether it found one. The kept argument selects the kind of event:
+// consume looks for an event that explains why a replica went back to older data between the two given times.
+// It removes the event and reports whether it found one.
 //
-//   - If true, the node saved commits in quarantine in order to discard them. This may precede the period by up
-//     to maxDiscardDelay, because the node discards them only once there is a primary to repair from.
-//   - If false, the replica entered a new epoch. consume then also removes a matching event of the first kind.
+// If kept is true, it looks for a time when the node quarantined lost commits. That may be up to
+// maxDiscardDelay earlier, because the node needs a primary before it can repair its replica.
+//
+// If kept is false, it looks for an epoch change. A failover can cause both kinds of event, so consume then
+// also removes one quarantine event from about the same time.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -334,8 +337,8 @@ func (e *epochs) consume(from, until int64, kept bool) bool {
 	return true
 }
 
-// baselineGap measures how slow the machine was within baselineWindow of the given period. It returns the
-// longest time between two consecutive reads of the baseline database, which lsnode does not manage.
+// baselineGap measures how slow the machine was around the given period. It returns the longest gap between two
+// reads of a plain SQLite database, which lsnode does not manage.
 func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	for _, r := range c.Reads {
 		for i := 1; i < len(r.Looks) && r.Node == ""; i++ {
@@ -348,11 +351,11 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns the events that allow a replica to revert to an older state: epoch changes, and commits
-// saved in quarantine. Each returned event excuses one revert.
+// epochsOf returns the occasions on which a node's replica may legitimately have gone back to older data. There
+// is one element for each epoch change, and one for each time that the node quarantined lost commits.
 //
-// Status polling can miss epochs on a busy machine, and each missed epoch may have caused a revert. So a jump
-// by n epochs is returned as n events, up to maxMissedEpochs.
+// The test learns of epochs by polling, so it can miss some. A jump from epoch 3 to epoch 6 therefore yields
+// three elements. One jump yields at most maxMissedEpochs.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {
@@ -373,7 +376,8 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 	return all
 }
 
-// maxMissedEpochs is the maximum number of epoch changes to assume between two status polls.
+// maxMissedEpochs limits how often a replica may go back to older data between two polls of its status. The
+// checker allows that once per epoch that has passed, up to this limit.
 const maxMissedEpochs = 10
 
 // describeOrigin returns a phrase for error messages that says where a database file comes from: restored from

@@ -47,33 +47,32 @@ type Exception struct {
 	Until int64  `json:"until"`
 	// Writes is true if the node is allowed to accept writes in this period although it is not primary.
 	Writes bool `json:"writes,omitempty"`
-	// Reads is true if the checker ignores the node's reads in this period. The injected fault may cause the
-	// replica to be missing, stall, or revert to an older state.
+	// Reads is true if the node's replica is allowed to be missing, stall or go back to older data between From
+	// and Until.
 	Reads bool   `json:"reads,omitempty"`
 	Why   string `json:"why"`
 }
 
-// Displacement is a period in which a fault had removed a node's database file or replaced it with another
-// file. The checker tolerates the complete loss of commits made on that node in this period. A commit that
-// lsnode confirmed as durable on a majority (synced) must still survive.
+// Displacement records that the test removed a node's database file or replaced it with another file. It covers
+// the period until the node repaired the file. Commits made on that node during the period may be lost, unless
+// a quorum confirmed them.
 type Displacement struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed extends the period backward for commits to a file that the test prepared and then put in the
-	// database's place. It is the time at which the preparation began. It is set only if SQLite may have
-	// combined that file with another file's WAL, which can destroy those commits.
+	// Mixed is the time at which the test began to prepare the replacement database file. It is zero unless
+	// SQLite may have combined that file with the old file's WAL. Such a mix can destroy the commits that
+	// prepared the replacement, so the checker tolerates their loss.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// Epoch records an event that can revert a node's replica to an older state. The event happened between the
-// times After and By. There are two kinds:
-//   - If Kept is false, the replica entered a new epoch.
-//   - If Kept is true, the node quarantined commits, that is, saved commits that the cluster has discarded.
+// Epoch records a point at which a node's replica may go back to older data. Usually this is the start of a new
+// epoch. The exact time is unknown, but lies between the timestamps in the After and By fields.
 //
-// A node can quarantine commits without an epoch change, if it wins an election but is deposed before it opens
-// the database for writes.
+// If Kept is true, the record means instead that the node saved lost commits in its quarantine directory,
+// before removing them from its replica. That can happen without an epoch change, if the node wins an election
+// but is deposed before it accepts writes.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -146,11 +145,12 @@ type Copy struct {
 
 	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	// Entry identifies a file that lsnode has set aside. For a quarantined file, it is the ID of the quarantine
-	// entry. For a file that was renamed to make room for the replica, it is the new name. It is empty for a
-	// replica or a restored database.
-	Entry   string `json:"entry,omitempty"`
-	Commits int64  `json:"commits"` // commit count reported by the quarantine entry
+	// Entry is empty unless this is an old database file that lsnode saved before replacing it. It then holds
+	// the file's ID in the quarantine directory, or its new name if lsnode only renamed it.
+	Entry string `json:"entry,omitempty"`
+	// Commits is the number of lost commits that this file holds, according to lsnode. It is set only for files
+	// in the quarantine directory.
+	Commits int64 `json:"commits"`
 	// Exact is true if the Commits field is an exact count, and false if it is only a lower bound.
 	Exact bool `json:"exact,omitempty"`
 }
@@ -260,7 +260,8 @@ func (f *File) Copy(x Copy) { f.add(line{Copy: &x}) }
 // Healed records that the cluster has recovered.
 func (f *File) Healed(x Healed) { f.add(line{Healed: &x}) }
 
-// Problem records a violation that Check could not derive from the other records.
+// Problem records a failure that the test noticed while running, such as a crashed application. [Check] reports
+// it as a violation.
 func (f *File) Problem(text string) { f.add(line{Problem: text}) }
 
 // Close closes the file and returns any errors from writing or closing it.

@@ -14,8 +14,8 @@ type Figures struct {
 	Commits    int `json:"commits"`  // commits that applications saw succeed
 	Synced     int `json:"synced"`   // commits with an acknowledged sync
 	Doubtful   int `json:"doubtful"` // commits whose outcome the application never learned
-	// Lost counts the successful commits that are missing from the final replica. Such commits are normally
-	// saved in quarantine.
+	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
+	// example because of a failover.
 	Lost int `json:"lost"`
 	// Excepted counts the lost commits that were made during an [Exception]: a period in which an injected
 	// fault left lsnode unable to block writes on a node that was not primary.
@@ -127,8 +127,8 @@ func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	})
 }
 
-// excepted returns 1 if c was committed during an [Exception] that allowed its node to accept writes
-// without being primary, and 0 otherwise.
+// excepted returns 1 if the commit was made while a fault kept lsnode from blocking writes on the commit's
+// node. Otherwise it returns 0.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {

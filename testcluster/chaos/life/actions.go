@@ -25,7 +25,7 @@ func (a action) possible(l *life) bool { return a.can == nil || a.can(l) }
 
 // actions lists all actions.
 var actions = []action{
-	// Node stops and restarts.
+	// Actions that stop, stall or restart nodes.
 	{name: "stop", description: "a node is stopped and started",
 		do: (*life).stopNode},
 	{name: "kill", description: "a node is killed, with its guard or without, and started",
@@ -116,8 +116,8 @@ var actions = []action{
 
 func withArchive(l *life) bool { return l.setting == archived && len(l.ledgers[0].moments) > 1 }
 
-// hasSeveralVoters reports whether the cluster has at least three members, counting one that is down. In a
-// cluster of two, lsnode lets only one member vote.
+// hasSeveralVoters reports whether the cluster has more than one voter. That takes three members, because
+// lsnode lets only one of two members vote. A member that is temporarily down still counts.
 func hasSeveralVoters(l *life) bool { return len(l.Nodes) > 2 || l.away != nil }
 
 func allMembersUp(l *life) bool { return l.away == nil }

@@ -256,7 +256,8 @@ func (l *life) awaitEqual(ctx context.Context, b *ledger) error {
 // lostHosts returns the directory that holds the files of permanently lost hosts.
 func (l *life) lostHosts() string { return filepath.Join(l.dir, "lost") }
 
-// dataDirs returns the data directories of the running nodes and of the lost hosts.
+// dataDirs returns the data directories of the running nodes and of the nodes that the test has killed
+// permanently.
 func (l *life) dataDirs() (all []string) {
 	for _, n := range l.Nodes {
 		all = append(all, n.DataDir)

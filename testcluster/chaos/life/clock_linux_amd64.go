@@ -35,7 +35,9 @@ func setClock(n *testcluster.Node, ahead time.Duration) error {
 	if err != nil {
 		return fmt.Errorf("set clock of %s: %w", n, err)
 	}
-	for range 100 { // retry if a thread is executing the code to be overwritten
+	// The process's clock_gettime cannot be patched safely while a thread is executing it. Retry until no
+	// thread is.
+	for range 100 {
 		if err := n.Stop(); err != nil {
 			return err
 		}
@@ -79,8 +81,8 @@ func writeClock(pid int, offset, size uint64, code []byte) (busy bool, err error
 	return false, err
 }
 
-// clockFunction returns the offset and size of clock_gettime in the vDSO. It reports a size below 64 bytes as
-// 64.
+// clockFunction returns the offset and size of clock_gettime in the vDSO. The size is rounded up to at least 64
+// bytes, so that it also covers the code that the test writes over the function.
 func clockFunction() (offset, size uint64, err error) {
 	start, end, err := vdso("self")
 	if err != nil {

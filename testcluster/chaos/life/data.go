@@ -271,10 +271,11 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates b, the record of the commits that a database should have, after the database was
-// rolled back to the state m. The since argument is the time at which the rollback started.
+// recordRollback updates the test's expectations after a database was rolled back to an earlier state. The
+// since argument is the time at which the rollback started.
 //
-// A rollback to a timestamp is imprecise: it may also remove commits made up to maxLag before m was observed.
+// A rollback to a timestamp is imprecise, so it may also remove the commits of the last maxLag before its
+// target.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)
@@ -310,8 +311,9 @@ func (l *life) quarantine(ctx context.Context) error {
 	return nil
 }
 
-// reapplyEntry takes the lost commits that node n saved in a quarantine entry and executes them as SQL on the
-// primary. It then drops the entry.
+// reapplyEntry recovers commits that the cluster has discarded, as an operator would. Node n has saved them in
+// its quarantine directory under the given ID. reapplyEntry exports them as SQL, runs the SQL on the primary,
+// and deletes the saved copy.
 func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger, id string) error {
 	sql, err := runOnNode(ctx, n, "quarantine show", id)
 	if err != nil {
@@ -325,8 +327,8 @@ func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger,
 	if err != nil {
 		return err
 	}
-	// Reapplying the quarantine entry may bring back commits that were rolled back, so stop requiring their
-	// absence.
+	// The test normally requires rolled-back commits to stay absent. The SQL that runs next may insert their
+	// rows again, so drop that requirement.
 	for k, f := range b.fates {
 		if f == fateRolledBack {
 			b.fates[k] = fateOptional

@@ -163,8 +163,8 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// Fail only if the node did not stop in time. A nonzero exit status is tolerated, because no other node
-		// is left to take over its last commits.
+		// Fail only if the node did not stop in time. A primary exits with an error if it cannot replicate its
+		// last commits. That is acceptable here, because the other nodes are dead.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {

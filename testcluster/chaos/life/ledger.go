@@ -12,10 +12,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate specifies whether later checks expect to find a commit in the replicas.
+// fate says whether the test expects to find a particular commit in the replicas.
 //
-// The zero value means that no check has classified the commit yet. If such a commit succeeded, it must still
-// exist somewhere: in the replicas, in quarantine, or on a lost or stopped host.
+// The zero value means that the test has not decided yet. If the commit succeeded, it must then exist
+// somewhere, even if only in a quarantine directory or on the disk of a dead node.
 type fate int
 
 const (
@@ -24,8 +24,8 @@ const (
 	// a failover, or ran concurrently with a rollback.
 	fateOptional
 	fateRolledBack // removed by a rollback: must be absent
-	// fateOffline means that the running nodes lack the commit, but the member that is down may have it. The
-	// commit is checked again when that member returns.
+	// fateOffline means that the running nodes lack the commit, but a node that is temporarily down may have
+	// it. When that node returns, the test searches for the commit again.
 	fateOffline
 )
 
@@ -49,9 +49,11 @@ func newLedger(name string) *ledger { return &ledger{name: name, fates: map[orac
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
-	rows        map[oracle.Key]bool // rows that the primary had shortly after the sync
-	// ambiguous is set if a rollback ended shortly before this state was observed. A restore by timestamp can
-	// return a slightly older state than requested, so it may then return the data from before the rollback.
+	// rows holds the keys of the rows that the test read from the primary when it recorded this state.
+	rows map[oracle.Key]bool
+	// ambiguous is true if the test recorded this state shortly after it rolled the database back. Such a state
+	// is a poor target for a restore by timestamp. The restore can land slightly early and return the data from
+	// before the rollback.
 	ambiguous bool
 }
 
@@ -59,8 +61,8 @@ type moment struct {
 // limited.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if the given rows differ from the database state that m describes. Commits that
-// completed less than maxLag before that state was observed may be missing.
+// checkRows returns an error if the rows of a restored database do not match the state that the test recorded
+// in m. A restore can land slightly early, so it may lack the commits of the last maxLag before that state.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -115,7 +117,9 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	m.at = time.Now() // Read the wall clock first, so that m.until is never an earlier instant than m.at.
+	// Read the two clocks in this order. The test may later restore to the timestamp m.at, and it assumes that
+	// commits begun after m.until are newer than that.
+	m.at = time.Now()
 	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
 	for _, n := range l.Nodes {
@@ -155,11 +159,12 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks that the successful commits that are missing from rows still exist elsewhere: in
-// quarantine, on a lost host, or on the member that is down. If any exists nowhere, it returns an error.
-// Otherwise it records in b that the replicas need not have those commits.
+// accountForMissing checks that no successful commit has vanished completely. If the given rows lack a commit,
+// it must be in a quarantine directory or on the disk of a node that is down. accountForMissing then stops
+// requiring that commit in the replicas.
 //
-// It considers only commits that completed before the given time and that no earlier check has classified.
+// It examines only commits that completed before the given time, and skips those that an earlier check has
+// dealt with.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -199,11 +204,12 @@ func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.
 	return nil
 }
 
-// checkReplica returns an error if the given rows lack a required commit. It also returns an error for a row
-// that was rolled back, or was never committed with that content.
+// checkReplica compares a replica's rows with the commits that the test made. It returns an error if a required
+// commit is missing. It also returns an error for a row that was rolled back, or was never committed with that
+// content.
 //
-// The ledger b specifies which commits are required. If b has not classified a commit yet, the commit is
-// required if it succeeded before the given time.
+// By default, a commit is required if it succeeded before the given time. An entry in b.fates overrides that
+// default.
 func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
@@ -226,15 +232,17 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback records which commits must be present and which must be absent after a rollback to the state m.
-// The arguments "from" and "until" are the start and end times of the rollback.
+// applyRollback records which commits must be present and which must be absent after the database was rolled
+// back to an earlier state. The two int64 arguments are the start and end times of the rollback.
 //
-// A rollback to a timestamp is imprecise: it may also remove commits made up to maxLag before m was observed.
+// A rollback to a timestamp is imprecise, so it may also remove the commits of the last maxLag before its
+// target.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {
 		switch {
-		case n.Intended > until: // begun after the rollback, so unaffected
+		// A transaction that began after the database was rolled back is unaffected.
+		case n.Intended > until:
 		case m.rows[k] && n.Committed && n.Done < m.from-int64(maxLag):
 			b.fates[k] = fateRequired
 		case (b.fates[k] == fateRequired || b.fates[k] == fateRolledBack) && n.Done < from &&
@@ -251,8 +259,11 @@ func firstFew(keys []oracle.Key) []oracle.Key {
 	return keys[:min(5, len(keys))]
 }
 
-// pickMoment returns a random observed state of the database to restore by timestamp. It skips the newest
-// state and those observed just after a rollback. It returns false if none is left.
+// pickMoment picks a random target for a restore by timestamp, from the past database states that the test has
+// recorded. It returns false if none is suitable.
+//
+// It skips the newest state. It also skips states recorded just after a rollback, because a restore can land
+// slightly early and return the data from before the rollback.
 func (l *life) pickMoment(b *ledger) (moment, bool) {
 	sharp := slices.DeleteFunc(slices.Clone(b.moments[:len(b.moments)-1]), func(m moment) bool { return m.ambiguous })
 	if len(sharp) == 0 {

@@ -26,9 +26,9 @@ type Plan struct {
 	Steps   []Step   // if not empty, the exact steps to run
 }
 
-// Plans returns one plan for each scenario run. The arguments lives and acts are the number of runs and the
-// number of actions per run. Any further arguments name the actions to choose from. The first plan has the
-// given seed, and the other plans' seeds are derived from it.
+// Plans returns the plans for a series of test runs. The two int arguments are the number of runs and the
+// number of actions per run. If action names are given, the runs choose only among those. The first plan uses
+// the given seed, and the other seeds are derived from it.
 func Plans(seed uint64, lives, acts int, only ...string) (plans []Plan) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range lives {

@@ -40,7 +40,9 @@ type replica struct {
 
 	mu        sync.Mutex
 	freshness freshness
-	violation error // first error that the check of the reported lag has returned
+	// violation describes the first time that the replica claimed to be more up to date than it was. It is nil
+	// if that has not happened.
+	violation error
 }
 
 // archivedCommit records a commit's position and a time by which the archive contained that commit.
@@ -52,12 +54,12 @@ type archivedCommit struct {
 // freshness holds the archived commits in chronological order.
 type freshness []archivedCommit
 
-// check verifies that a replica reports its lag truthfully in the status db. A lag of d claims that the replica
-// has every commit archived more than d ago. The claim must hold even if the archive's state is not "ok",
+// check returns an error if a replica's status understates its lag. For example, a lag of 2 s claims that the
+// replica has every commit archived more than 2 s ago. The claim must hold even while the archive is failing,
 // because load balancers see only the lag.
 //
-// The asked argument is the time of the status request. check returns the time up to which the replica claims
-// to be complete, or the zero time if the lag is unknown.
+// The lag is counted back from the time of the status request, which the caller passes in. check returns the
+// time up to which the replica claims to be complete, or the zero time if the lag is unknown.
 func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, err error) {
 	if db.LagUnknown {
 		return time.Time{}, nil
@@ -91,8 +93,9 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// Of two equally recent archive destinations, the replica prefers the one listed first. List the mirror
-	// first, because it is the destination that the test can make outdated.
+	// The process gets two archive URLs, and the test can make one of them, the mirror, serve outdated data.
+	// The process prefers the first URL if both look equally recent. List the mirror first, since that is the
+	// harder case.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -129,8 +132,8 @@ func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, 
 	return s, claimed, err
 }
 
-// await polls the replica's status until the callback returns true. It fails as soon as any status has
-// understated the replica's lag, including a status that the background goroutine requested.
+// await polls the replica's status until the callback returns true. It returns an error on timeout, or if the
+// replica has ever been caught reporting less lag than it really had.
 func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -161,9 +164,9 @@ func (r *replica) disturb(s Step) error {
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// In this case, one archive destination (main) hangs and the other (the mirror) serves an outdated copy. If
-	// that copy ends exactly at the replica's position, the replica could wrongly conclude that it is up to
-	// date. To provoke that error, usually discard the old copy here, so that a new one is taken below.
+	// The replica is about to see one archive hang while the other, the mirror, stops receiving updates. If the
+	// mirror stops exactly at the replica's position, the replica could wrongly conclude that it is up to date.
+	// To provoke that, refresh the mirror first, three times out of four.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -201,9 +204,9 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	return c, nil
 }
 
-// checkArchiveReplica checks the replica that follows the archive through two simulated destinations. If the
-// test has made the main destination hang, the replica must report it as failing. If at least one destination
-// works and is up to date, the replica must catch up and hold the expected rows.
+// checkArchiveReplica checks the replica that "lsnode restore --follow" maintains. That process reads from two
+// archives, a main one and a mirror. If the test has made the main one hang, the process must report it as
+// failing. If either archive works and is up to date, the replica must catch up and hold the expected rows.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)
@@ -211,9 +214,9 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// The main archive destination hangs. If the second one (the mirror) is outdated, keep checking the
-		// status until the replica has had time to poll again. A replica that mistakes the outdated data for
-		// current then reports too small a lag, and fails the check.
+		// The replica's main archive hangs, and its status must say so. If its second archive is outdated, also
+		// wait one poll cycle. That gives the replica a chance to wrongly claim that it is up to date, which
+		// fails the test.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)
@@ -240,7 +243,8 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 	return nil
 }
 
-// close stops the replica. It returns an error if any sampled status understated the replica's lag.
+// close stops the replica. It returns an error if the test ever caught the replica reporting less lag than it
+// really had.
 func (r *replica) close() error {
 	r.stopSampling()
 	r.service.Kill()

@@ -69,8 +69,8 @@ func (l *life) returnTogether(ctx context.Context) error {
 // also waits for the archive to catch up.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// Fail only if the node did not stop in time. A nonzero exit status is tolerated, because no other node
-		// is left to take over its last commits.
+		// Fail only if the node did not stop in time. A primary exits with an error if it cannot replicate its
+		// last commits. That is acceptable here, because the other nodes are dead.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
@@ -104,9 +104,11 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary returns an error if n's event log shows that n became primary after "lsnode recover" had
-// removed it from the cluster. The last argument lists the events from before n's restart, which are skipped.
-// Events after n's next stop are skipped as well, because n then rejoins the cluster and may become primary.
+// checkNeverPrimary returns an error if a node became primary although "lsnode recover" had removed it from the
+// cluster. The last argument holds the events that the node had logged before the test restarted it.
+//
+// The check covers only the node's first run after that restart. In later runs, the node has rejoined the
+// cluster and may become primary.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

@@ -15,9 +15,9 @@ import (
 // maxStalls is how many times raiseTiming stalls the primary's host before it gives up.
 const maxStalls = 4
 
-// canRaiseTiming reports whether the raiseTiming action is possible. The nodes must adapt their timeouts
-// automatically, and another node must be able to take over from the primary. All members must also be running,
-// because the first change of the timeouts requires every member to confirm that it supports such changes.
+// canRaiseTiming reports whether the test can provoke the cluster into lengthening its timeouts. The timeouts
+// must not be fixed by a flag, and a failover must be possible. All members must be running, because each must
+// confirm that it supports changing the timeouts.
 func canRaiseTiming(l *life) bool {
 	return l.opts.Timing == "" && canLoseNode(l)
 }

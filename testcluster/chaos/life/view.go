@@ -12,17 +12,19 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// viewState selects what a simulated archive destination (a [view]) shows to the replica that reads it.
+// viewState is the behavior of a simulated archive: it is up to date, is outdated, or hangs.
 type viewState string
 
 const (
-	live   viewState = "live"   // the cluster's archive
-	stale  viewState = "stale"  // a copy of the archive that receives no further updates
-	silent viewState = "silent" // a directory in which reading the manifest blocks
+	// live means that the simulated archive links to the cluster's real archive, and so is up to date.
+	live  viewState = "live"
+	stale viewState = "stale" // a copy of the archive that receives no further updates
+	// silent means that the simulated archive hangs when a client reads from it.
+	silent viewState = "silent"
 )
 
-// view is a simulated archive destination for the replica that follows the archive. It is a symbolic link
-// that points, depending on state, to the real archive, a stale copy, or a directory in which reads hang.
+// view is a simulated archive for "lsnode restore --follow" to read. It is a symbolic link. The test points it
+// at the real archive, at an outdated copy, or at a directory in which reads hang.
 type view struct {
 	link, archive string
 	state         viewState
@@ -30,9 +32,9 @@ type view struct {
 	changes       int
 }
 
-// silentFolder is the archive directory that the test creates to make reads of a destination hang. Its manifest
-// file is a named pipe, so reading the manifest blocks. The directory's epoch is higher than any real one, so
-// the replica tries to read that manifest at every poll.
+// silentFolder is a fake epoch directory that makes a reader of the archive hang. The test creates its manifest
+// file as a named pipe, so reading the file blocks. Its epoch is higher than any real one, so a reader that
+// looks for the newest data always opens it.
 var silentFolder = layout.EpochFolder(testcluster.DatabaseName, 1<<62, true)
 
 // set atomically points the simulated archive destination v at the real archive, a frozen copy of it, or a
