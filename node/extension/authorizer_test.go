@@ -40,9 +40,9 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// A connection that has read a read-only replica can write once the file becomes writable, even if an SQLite
-// authorizer denies pragmas. The test also checks that the extension does not query the node's role for these
-// writes.
+// A connection that was opened on a read-only replica can write after the replica becomes writable. This holds
+// even if an SQLite authorizer denies pragmas. The test also checks that the SQLite extension lsnode.so does
+// not ask the node for its role during those writes.
 func TestPragmasForbidden(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -69,11 +69,11 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// If the node cannot confirm that a commit reached a quorum, the commit's error message gives the reason. The
-// message matters because go-sqlite3 reports only the generic code SQLITE_ERROR.
+// When a commit does not reach a quorum, the application gets an error message that says why. The message
+// matters because go-sqlite3 reports only the generic code SQLITE_ERROR.
 //
-// The extension sets the message by calling an SQL function. If an SQLite authorizer denies that call, the
-// commit must not fail with a misleading "not authorized".
+// To produce that message, lsnode.so calls an SQL function internally. The test then forbids SQL functions with
+// an SQLite authorizer. The commit's error must not turn into a misleading "not authorized".
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

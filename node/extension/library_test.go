@@ -26,7 +26,8 @@ type scriptedNode struct {
 	regainedAt int64 // dbfile.Clock time at which the node last became primary again; guarded by mu.
 	next       func() error
 	role       api.Role
-	roles      atomic.Int64 // number of Status calls
+	// roles counts the calls to Status, which the SQLite extension uses to ask for the node's role.
+	roles atomic.Int64
 }
 
 // errNoMajority is the fake node's error for a commit that it cannot confirm.
@@ -173,9 +174,12 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// SQLite's backup API commits without running a statement. The extension therefore waits for the node to
-// confirm that commit at the end of the next statement. That statement fails if the node has lost and regained
-// the primary role in between.
+// A commit made with SQLite's backup API must be confirmed by the node like any other. SQLite notifies
+// lsnode.so of commits only when an SQL statement ends, and a backup runs no statement. The connection's next
+// statement therefore waits for the confirmation.
+//
+// If the node was briefly not the primary after the backup, the commit may be lost, so that next statement must
+// fail.
 func TestBackupIntoDatabase(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -224,8 +228,9 @@ func TestLoadLogsNothing(t *testing.T) {
 	}
 }
 
-// untraced is a Python script that replaces the extension's trace callback and then commits to two
-// databases.
+// untraced is a Python script that loads lsnode.so and runs SQL on two databases. It first installs its own
+// SQLite trace callback. A connection has only one such callback, so lsnode.so no longer sees statements start
+// and end.
 const untraced = `
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
@@ -240,9 +245,9 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during it. The
-// extension normally learns when a commit started from its SQLite trace callback. Here the application has
-// replaced that callback.
+// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during the
+// commit. To detect this, lsnode.so needs the commit's start time, which it normally records in an SQLite trace
+// callback. In this test, the application has replaced that callback with its own.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -261,9 +266,9 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync() also waits for the node to confirm commits to attached databases. If the node can never confirm
-// such a commit, repeated calls keep failing. The connection's next commit clears that failure, because the
-// application has already been informed of it.
+// lsnode_sync() also waits until the node has confirmed the commits to attached databases. If the node briefly
+// loses the primary role first, it can no longer confirm them, and lsnode_sync() fails. It keeps failing until
+// the connection commits again.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -287,10 +292,11 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// The extension switches a new database on the primary to WAL mode before its first commit. It waits for
-// commits in SQLite's WAL hook, which runs only in that mode. The page size, auto_vacuum and encoding settings
-// are preserved. The journal mode is left alone on a follower, after lsnode_commit_waits('no'), and by default
-// if there is no node.
+// On the primary, lsnode.so switches a new database to WAL mode before the first commit, because it can wait
+// for replication only in that mode. The switch preserves the page size, auto_vacuum and encoding settings.
+//
+// The test also covers three cases without a switch: the node is a follower, the application has turned waiting
+// off, or there is no node.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -40,8 +40,9 @@ type Node interface {
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
-// ErrUnknowable means that the node cannot determine whether a commit survived, or whether a statement sent
-// with exec took effect. Asking again does not help.
+// ErrUnknowable means that the node cannot determine the outcome of a write, and that asking again does not
+// help. For example, a failover may have lost a commit, or the response to an lsnode_exec() call may be
+// incomplete.
 var ErrUnknowable = errors.New("this node cannot determine whether the commit survived")
 
 const (

@@ -74,8 +74,8 @@ func TestExecRejectsInvalidUTF8(t *testing.T) {
 			t.Errorf("%s: %v", sql, err)
 		}
 	}
-	// The "not valid UTF-8" error suggests passing the text as a blob and casting it. Check that this stores
-	// the bytes unchanged.
+	// The error message for invalid UTF-8 recommends a workaround: pass the text as a blob and cast it to TEXT.
+	// Check that the workaround stores the bytes unchanged.
 	if _, err := db.Exec("SELECT lsnode_exec('INSERT INTO t VALUES(CAST(? AS TEXT))', x'e9')"); err != nil {
 		t.Fatal(err)
 	}
@@ -85,8 +85,9 @@ func TestExecRejectsInvalidUTF8(t *testing.T) {
 	}
 }
 
-// cutSettings accepts requests without settings, as from an older lsnode.so, and drops unknown settings, as
-// from a newer one.
+// The SQLite extension lsnode.so sends its connection's pragma settings in a comment before the SQL.
+// cutSettings must also work with other versions of the extension. An older version sends no settings. A newer
+// version may send unknown settings, which are dropped.
 func TestCutSettings(t *testing.T) {
 	for text, want := range map[string][]string{
 		"SELECT 1 /* c */": {"SELECT 1 /* c */"},

@@ -15,8 +15,8 @@ import (
 const (
 	// reconcileInterval is how often to check for databases that need a socket opened or removed.
 	reconcileInterval = time.Second
-	// permissionRounds is how often a socket's permissions are copied from its database file: once in this many
-	// Reconcile calls. While the file does not exist, every call checks for it.
+	// permissionRounds is the number of Reconcile calls between two updates of a socket's permissions, which
+	// are copied from its database file. If the database file does not exist yet, every call tries the update.
 	permissionRounds = 30
 )
 
@@ -67,8 +67,8 @@ func (a *Sockets) Run(ctx context.Context) error {
 }
 
 // RemoveAll deletes the socket files that an earlier run left beside the node's databases. The node calls it
-// when extension support is off. Otherwise an application that loads lsnode.so would wait at each commit for a
-// response that never comes.
+// when support for the SQLite extension lsnode.so is turned off. A leftover socket would make the extension
+// wait at each commit for a response that never comes.
 func (a *Sockets) RemoveAll() {
 	for _, name := range a.set.Names() {
 		if path, ok := a.set.Registry.Lookup(name); ok {

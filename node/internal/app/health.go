@@ -119,9 +119,9 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// Check the application's health only in three cases: "lsnode restart-app" has restarted it,
-	// --exec-supervise is set, or a health URL is configured. With plain --exec, the application must not get
-	// requests that the operator did not ask for.
+	// Poll the application only if "lsnode restart-app" has restarted it, --exec-supervise is set, or a health
+	// URL is configured. In any other case the operator has not asked for health checks, so lsnode must not
+	// send any.
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {
@@ -139,9 +139,11 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 	}
 }
 
-// probe checks the application's health once. Without a URL to check, it waits for settleTime and assumes that
-// the application is healthy. The exception is an application that was in a "lsnode once" call during that
-// wait, typically for a migration. It has not finished starting, so probe returns errInOnce.
+// probe checks the application's health once. If there is no URL to check, probe waits for settleTime and then
+// assumes that the application is healthy.
+//
+// A starting application may call "lsnode once" to run a database migration. If such a call overlaps the wait,
+// the application is probably not ready, so probe returns errInOnce.
 func (a *Supervisor) probe(ctx context.Context, check healthCheck) error {
 	if check.url != "" {
 		return check.probe(ctx)

@@ -36,9 +36,11 @@ type Proxies struct {
 // passed to the local application.
 const drainTimeout = 2 * time.Second
 
-// NewProxies returns the proxies of a node. They do not listen until Open is called. The sync function must
-// make a database's commits durable on a quorum, and canWrite must report whether the local application can
-// write in an epoch.
+// NewProxies returns the HTTP proxies that a node runs in front of its applications. They do not listen until
+// Open is called.
+//
+// The sync callback must make a database's commits durable on a quorum. The canWrite callback receives this
+// node's epoch as primary, and must report whether the local application is ready to write.
 func NewProxies(r *role.Roles, sync func(context.Context, string) (api.Synced, error), canWrite func(uint64) bool) *Proxies {
 	return &Proxies{Roles: r, Sync: sync, CanWrite: canWrite}
 }
@@ -155,7 +157,9 @@ func (r *router) View() proxy.View {
 		v.Primary = r.Roles.Primary()
 		return v
 	}
-	v.Primary = r.Cluster.Self() // This node is the primary. Calling Roles.Primary would needlessly check the lease again.
+	// This node is the primary, so use its own ID instead of looking the primary up. A lookup would check the
+	// lease a second time.
+	v.Primary = r.Cluster.Self()
 	term := r.Roles.Session()
 	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
 		r.CanWrite(uint64(term.Epoch)) {
@@ -208,8 +212,9 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// On the primary, readers can see a commit before lsnode has read it from the WAL. The positions collected
-	// below may therefore be older than what a client has seen. The Unknown field reports this to the proxy.
+	// Report the newest position that local readers can have seen in each database. On the primary, that
+	// position is not known exactly, because readers can see a commit before lsnode has read it from the WAL.
+	// Set Unknown there to warn the proxy.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

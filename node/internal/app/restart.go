@@ -70,8 +70,8 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 // healthy. It calls drain before stopping the application. Once the application is healthy or the restart has
 // failed, it calls the resume function returned by drain.
 //
-// Restart stops waiting after the timeout, or if the interrupted callback returns an error. If the new process
-// fails, it is retried in the background.
+// While it waits, Restart polls interrupted(). It stops waiting if that function returns an error or the
+// timeout expires. If the new process fails, it is retried in the background.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
 	if a.child == nil {
@@ -86,8 +86,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Skip the interrupted callback while the old application process is still exiting. An error from
-			// the callback would end Restart and resume the proxies, which would then send requests to the
+			// Do not call interrupted() while the old application process is still exiting. If it returned an
+			// error, Restart would return early, and the HTTP proxies would resume sending requests to the
 			// exiting process.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
@@ -142,8 +142,9 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce records that the application has called "lsnode once". It returns two functions. Call migrating()
-// if the requested command is about to run on this host. Call end() when the request is over.
+// BeginOnce records that the application has called "lsnode once", which runs a command such as a migration on
+// one host of the cluster. Call the first returned function if this host is about to run the command. Call the
+// second when the "lsnode once" call is over.
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

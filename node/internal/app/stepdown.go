@@ -33,9 +33,9 @@ var errDeposed = errors.New("this node is no longer primary")
 // epoch is the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last "lsnode
 // restart-app".
 //
-// It returns false if "lsnode restart-app" deployed a new application version in this epoch and that version
-// has never worked. The other hosts probably have the same broken files. Promoting one of them could restart
-// its working application from those files.
+// A primary keeps its role if the failing version was deployed in the current epoch and has never worked. The
+// other hosts probably have the same broken version on disk, while their old processes still work. A promotion
+// could restart the application on such a host, and so break it there too.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }
@@ -86,8 +86,8 @@ func (c *cooldown) try(handOver func() error) error {
 	return nil
 }
 
-// stepDown hands the primary role to another voter. It considers only voters whose application is either
-// running or stopped on purpose, as when it is configured to run only on the primary.
+// stepDown hands the primary role to another voter. The voter's application must be running or deliberately
+// stopped. For example, an application that runs only on the primary is deliberately stopped on followers.
 func (a *Supervisor) stepDown(ctx context.Context) error {
 	s := a.Cluster.State()
 	if s.Paused != nil {

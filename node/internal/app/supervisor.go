@@ -45,8 +45,9 @@ type Supervisor struct {
 const (
 	// execGrace is how long the application may take to exit before it is killed.
 	execGrace = 5 * time.Second
-	// roleTimeout limits how long the first start of the application waits for this node to become a follower
-	// or a writable primary. It applies if the application is restarted at each promotion.
+	// With --exec-restart=promote, the application restarts whenever this node becomes primary. To avoid a
+	// restart right after the first start, that start waits until the node's role is settled. roleTimeout
+	// limits the wait.
 	roleTimeout = 10 * time.Second
 )
 
@@ -71,9 +72,11 @@ func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife returns the desired state of the application process at its first start. An application may be
-// configured to restart whenever this node becomes primary. If the node is already a writable primary, the
-// result then includes the current epoch. The first start thus counts as that epoch's restart.
+// initialLife returns the desired state of the application process at its first start.
+//
+// Some applications must be restarted whenever this node becomes primary, and a new epoch in the desired state
+// triggers that restart. If the node is already a writable primary, initialLife includes the current epoch from
+// the beginning. This spares the new process an immediate restart.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -81,9 +84,9 @@ func (a *Supervisor) initialLife() child.Life {
 	return child.Life{Runs: true}
 }
 
-// lifeForTerm returns the desired state of the application process during t, this node's term as primary:
-// running, and started for the epoch of t. If t is nil or has ended, it returns the zero Life, which stops
-// the application.
+// lifeForTerm returns the desired state of the application process during one of this node's terms as primary.
+// The state says "running" and carries the term's epoch, so that a new term causes a restart. If the term is
+// nil or has ended, the state says "stopped".
 func lifeForTerm(t *role.Session) child.Life {
 	if t == nil || t.Ctx.Err() != nil {
 		return child.Life{}
@@ -91,9 +94,12 @@ func lifeForTerm(t *role.Session) child.Life {
 	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
-// CanWrite reports whether, as far as lsnode knows, the local application can write in the given epoch. An
-// application that is started or restarted at each promotion can write only if it was started for that epoch
-// and is not stopping. For any other configuration, CanWrite returns true.
+// CanWrite reports whether, as far as lsnode knows, the local application can write while this node is primary
+// in the given epoch.
+//
+// Some applications are configured to get a new process each time this node becomes primary. For those,
+// CanWrite is true only while the process started for that epoch is running and not stopping. For all others,
+// it is always true.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
@@ -154,28 +160,31 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	close(a.started)
 }
 
-// mayCreate reports whether this node is the primary and the application may create databases. If several hosts
-// bootstrap the cluster together (Config.Expect), the primary first compares their existing database files. It
-// enables writes only after that comparison, so mayCreate then also requires that writes are enabled.
+// mayCreate reports whether this node is the primary and the application may create databases.
+//
+// When several hosts bootstrap a cluster together, the primary compares their existing database files before it
+// enables writes. In such a cluster, mayCreate stays false until writes are enabled.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether the cluster may still have to choose its initial database files. If several
-// hosts bootstrap a cluster together, each may have its own file, and the primary compares them. The comparison
-// may be pending while any local database has no entry in the transaction log.
+// awaitsComparison reports whether the cluster may still have to choose its initial database files. When
+// several hosts bootstrap a cluster together, each may bring its own files, and the primary compares them. A
+// local database with an empty transaction log is the sign that this may not have happened yet.
 //
-// The application must not start during that time: a write would make the hosts' files differ, or fail because
-// the file is locked.
+// The application must not start before the comparison. Its writes would make the hosts' files differ, or fail
+// because a file is locked.
 func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
 		return a.Shared.TXLog.Last(name).IsZero()
 	})
 }
 
-// awaitRole waits up to roleTimeout until this node is a follower, or a primary with writable databases.
-// This avoids restarting the application for a promotion right after its first start. It returns false if
-// ctx is done.
+// awaitRole waits up to roleTimeout until this node is a follower, or a primary with writable databases. It
+// returns false if ctx ends the wait.
+//
+// With --exec-restart=promote, the application restarts whenever this node becomes primary. Waiting for the
+// role first avoids starting the application only to restart it a moment later.
 func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	wait, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
@@ -187,13 +196,13 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// Primary runs while this node is primary, until ctx is done. It starts or restarts the application once
-// the databases are writable. It returns immediately if the application is not configured to start or
-// restart at each promotion.
+// Primary manages the application during one term of this node as primary. The term ends when ctx is done.
+// Primary does nothing unless the application is configured to get a new process in each term. It starts that
+// process once the databases are writable.
 //
-// In ExecPrimary mode, Primary asks the application to stop when ctx is done. It does not wait for the
-// exit, because that would delay fencing (blocking writes to the databases), and fencing itself waits for
-// open transactions.
+// With --exec-on=primary, the application is told to stop when the term ends. Primary does not wait for the
+// exit, because the node must make the databases read-only without delay. That step already waits for open
+// transactions.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
@@ -232,9 +241,9 @@ func (a *Supervisor) Resume() {
 	}
 	t := a.Roles.Session()
 	life := lifeForTerm(t)
-	// If this node has just lost the primary role, [Supervisor.Primary] has asked the application to stop. The
-	// start request below could override that request. So check the role again afterward, and stop the
-	// application if the role was lost.
+	// Start the application, and then check that this node is still primary. Losing the role stops the
+	// application, but a start that races with the loss could undo that stop. In that case, stop the
+	// application again.
 	if a.child.Want(life); lifeForTerm(t) != life {
 		a.child.Want(child.Life{})
 	}

@@ -17,9 +17,9 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// CanWrite depends on the epoch only if the application is started or restarted each time the node becomes
-// primary. It is then true only for the epoch of the promotion that started the current process. With other
-// configurations, it is always true.
+// An application can be configured to get a new process each time the node becomes primary. CanWrite must then
+// accept only the epoch for which the current process was started. In other configurations, it must accept
+// every epoch.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

@@ -28,9 +28,11 @@ func (a *access) verdict(epoch uint64) verdict {
 	return verdict{State: api.ArchiveOK}
 }
 
-// storeForEpoch returns a destination's store for writing in an epoch. On success it records, for the status,
-// that the destination is accessible. It does not record a failure: if the caller never retried, the status
-// would keep showing that failure. [Archives.maintainOwnerRecord] does retry, and records its own failures.
+// storeForEpoch opens an archive destination for writing while this node is primary in the given epoch. On
+// success, it marks the destination as accessible in the node's status.
+//
+// A failure leaves the status unchanged. Not every caller retries, so a recorded failure could stay visible
+// long after the problem is gone.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

@@ -58,9 +58,11 @@ func (a *Archives) newDestinationArchiver(r *role.Session, dest *destination, re
 	})
 }
 
-// checkClocks records storeTime, unless it is zero, as the current time at the store with the given URL. It
-// then returns an error if this host's clock disagrees with another clock, such as a store's or another node's.
-// That error stops the archiver from deleting expired objects.
+// checkClocks returns an error if this host's clock disagrees with another known clock, such as a store's or
+// another node's. The error stops the archiver from deleting expired objects.
+//
+// storeTime is the current time according to the store at url, or zero if unknown. It is added to the known
+// clocks before the check.
 func (a *Archives) checkClocks(url string, storeTime time.Time) error {
 	if !storeTime.IsZero() {
 		a.Shared.Clock.Observe(url, storeTime)

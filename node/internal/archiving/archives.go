@@ -15,10 +15,12 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the epoch below which a cluster may no longer write to the archive (see owner.Owner.Floor).
-	// Restoring a cluster from its archive raises this limit, which locks out nodes that were running before
-	// the restore. Each destination stores its own copy of the limit. EpochFloor keeps the highest value, so
-	// that outdated copies can be raised to it.
+	// EpochFloor is the highest epoch floor that this node knows of. An epoch floor locks old nodes out of the
+	// archive after the cluster has been restored from it. A cluster that started below the floor may not
+	// write.
+	//
+	// Each archive destination stores a floor, but a destination that was unreachable during the restore has an
+	// outdated one. The primary uses EpochFloor to bring it up to date.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
@@ -33,7 +35,9 @@ type Archives struct {
 	// entry is nil until a result is recorded.
 	accesses        []atomic.Pointer[access]
 	primaryVerdicts atomic.Pointer[verdicts] // The archive state that the primary last reported to this node, or nil.
-	verdictCache    verdictCache             // The archive state that this node last reported as primary.
+	// verdictCache is used while this node is primary. It caches the archive health report that followers poll
+	// for.
+	verdictCache verdictCache
 }
 
 // NewArchives returns an Archives for the configured destinations. It does not contact them.
@@ -44,7 +48,8 @@ func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
 	return a
 }
 
-// Close cancels any test restore that this node runs for the primary, and waits for it to stop.
+// Close cancels any test restore in progress and waits for it to stop. In a test restore, a follower verifies
+// the archive by reading a database from it at the primary's request.
 func (a *Archives) Close() { a.testRestores.Close() }
 
 // ProofError returns why the last attempt to record a new cluster token as valid in the archive failed, or ""

@@ -56,12 +56,13 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	return b.Cluster.Bootstrap(ctx, origin)
 }
 
-// Origin determines the initial state of the new cluster and restores its databases from the archive. It claims
-// an archive that belongs to no cluster. It takes over another cluster's archive only with --adopt-archive.
+// Origin determines the initial state of a new cluster and restores its databases from the archive. If no
+// cluster owns the archive, Origin records the new cluster as its owner. It takes over another cluster's
+// archive only with --adopt-archive.
 //
-// Origin can be repeated after a crash at any point. It saves the cluster's token before it claims the archive,
-// so a retry can prove that it owns the archive. A retry does not restore a database that is already in the
-// local transaction log.
+// Origin can be repeated after a crash at any point. A cluster proves that it owns an archive with its secret
+// token, so Origin saves the token before it records the owner. A retry skips the databases that are already
+// restored.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -106,9 +107,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Choose an epoch far above those of the old nodes. A destination that records this epoch rejects those
-		// nodes. Keep it in EpochFloor, so that the primary can later write it to destinations that are
-		// unreachable now.
+		// Nodes from before the restore may still be running. Lock them out by recording a much higher minimum
+		// epoch in the archive. Also remember that minimum in memory, so that the primary can later write it to
+		// archive destinations that are unreachable now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err
@@ -137,7 +138,9 @@ func (b *Bootstrap) token() (secure.Token, error) {
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
 	if err != nil {
-		return nil // a missing or invalid file is handled later
+		// A database file that is missing or cannot be opened has no read-only mark to check. Reporting such
+		// problems is not this function's job.
+		return nil
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	mark, err := sqlitefile.CurrentMark(db.Files())

@@ -29,7 +29,8 @@ func (e *ClusterAliveError) Error() string {
 		e.Archive, e.Cluster, strings.Join(e.Members, ","))
 }
 
-// memberProbeTimeout limits how long to wait for the members of the archive's cluster to respond.
+// memberProbeTimeout limits the check that a cluster is down before it is restored from its archive. It is how
+// long the cluster's former members have to respond.
 const memberProbeTimeout = 5 * time.Second
 
 // checkClusterDown verifies that the cluster that owns an archive is not running. It contacts the members that

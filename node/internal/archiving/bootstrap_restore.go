@@ -16,9 +16,11 @@ import (
 // bootstrapRestore restores all databases of an archive during bootstrap.
 type bootstrapRestore struct {
 	bootstrap *Bootstrap
-	sources   []restore.Place  // Destinations to restore from. Each database comes from the one with its newest state.
-	epoch     walstream.Epoch  // highest epoch found in the archive
-	planned   []plannedRestore // sorted by name
+	// sources lists the archive destinations to restore from. Each database is restored from the destination
+	// that has the newest version of that database.
+	sources []restore.Place
+	epoch   walstream.Epoch  // highest epoch found in the archive
+	planned []plannedRestore // sorted by name
 }
 
 // plannedRestore describes the restore of one database.
@@ -28,8 +30,8 @@ type plannedRestore struct {
 	occupant database.Occupant
 }
 
-// files returns each database's file name on this node, keyed by database name. The other nodes use the
-// same file names.
+// files maps the name of each restored database to its file name on this node. The new cluster records these
+// file names, so that every node uses the same ones.
 func (r *bootstrapRestore) files() map[string]string {
 	files := map[string]string{}
 	for _, b := range r.planned {
@@ -52,8 +54,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// An archive that votes in elections also stores recent commits in a separate log. A new database may exist
-	// only in that log.
+	// The archive can act as a voter in the cluster. In that role it stores recent commits in a log, apart from
+	// the regular backups. Include the databases in that log, because a new database may have no backup yet.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -102,9 +104,9 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether archiving of the database began but no content was uploaded. Each destination
-// that has the database must hold nothing but a manifest for the given epoch. That manifest must not continue
-// an earlier epoch. The result is false if a destination cannot be read.
+// hasOnlyManifest reports whether archiving of a database began in the given epoch but stopped before any
+// content was uploaded. In that case, each destination that has the database holds only a manifest for that
+// epoch, with no parent epoch. The result is false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
@@ -132,8 +134,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	}
 	r.epoch = max(r.epoch, newest)
 	fileName := r.fileName(ctx, name, newest)
-	// If ctx was canceled, fileName may be empty although the archive records a file name. Stop here, or
-	// AssignPath would give the database the default file name permanently.
+	// Cancellation may have cut short the lookup of the database's file name in the archive. Stop here, or the
+	// database would permanently get the default file name instead of the archived one.
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -155,14 +157,15 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 				"reason", why)
 		}}.Places(r.sources, name)
 	p, err := r.bootstrap.archives.FindIn(ctx, places, name, restore.Target{}, restore.Patience)
-	// The primary may have stopped before it uploaded any content.
+	// A primary may have stopped after it wrote the database's manifest but before it uploaded any content.
+	// There is nothing to restore then, so skip the database instead of failing the bootstrap.
 	if errors.Is(err, restore.ErrMissing) && r.hasOnlyManifest(ctx, name, newest) {
 		r.bootstrap.Shared.Logger.Warn("the archive has a manifest but no content for a database", "database", name,
 			"epoch", newest)
 		return nil
 	}
-	// The database was removed from the archive. Its last commits remain in the separate log that an archive
-	// keeps if it votes in elections. Those commits are not enough for a restore.
+	// The database's backups were removed from the archive. An archive that acts as a voter may still hold the
+	// last few commits, but they are not enough for a restore. Skip the database.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -171,8 +174,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// An archive that votes in elections stores recent commits in a separate log, and the restore point may
-	// include them. Their epoch can be higher than any epoch in the rest of the archive.
+	// The restore point can have a higher epoch than any backup seen so far. This happens if the archive acts
+	// as a voter, because it then also holds commits that are newer than the backups.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

@@ -36,23 +36,29 @@ type destination struct {
 	probed         bool        // the store passed the conditional write check; guarded by mu
 
 	members []owner.Member // cluster members as of the last successful ownership check; guarded by mu
-	epoch   uint64         // epoch as of the last successful ownership check; guarded by mu
+	// epoch is the primary's epoch when this node last verified that the destination belongs to this cluster.
+	// It is guarded by mu.
+	epoch uint64
 }
 
-// writableStore returns the store after verifying that this cluster may write to it and that it enforces
-// conditional writes. The second check is needed even for an existing archive, which may have been copied from
-// a different store.
+// writableStore returns the destination's store after two checks: this cluster may write to it, and it enforces
+// conditional writes. Even an existing archive needs the second check, because it may have been copied from a
+// different store.
 //
-// If the destination belongs to no cluster, writableStore normally makes this cluster its owner. But it fails
-// if this node has seen the archive there before, because the disk may just be unmounted.
+// If no cluster owns the destination, this cluster becomes its owner. The exception is a destination where this
+// node has seen an archive before. It may look empty only because it is a directory on an unmounted disk, so
+// writableStore fails.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.writableStoreLocked(ctx, false)
 }
 
-// writableStoreLocked implements writableStore. The caller must hold s.mu. If newDisk is set, it starts a new
-// archive in an empty destination, even if this node has seen an archive there before.
+// writableStoreLocked returns the destination's store after checking that this cluster may write to it. The
+// caller must hold s.mu.
+//
+// It normally fails if an archive that this node has seen before has vanished. Set newDisk if the operator has
+// replaced the disk, to start a new archive there instead.
 func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ store.Store, err error) {
 	if s.store == nil {
 		if s.store, err = s.archives.OpenStore(ctx, s.url); err != nil {
@@ -88,8 +94,9 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 		if err := s.writeMarker(s.store); err != nil {
 			return nil, err
 		}
-		// Reopen the store so that its operations require cluster.json, the file that names the archive's
-		// owner, to exist. If that file disappears from a directory, the store reports an unmounted disk.
+		// A directory on an unmounted disk looks like an empty archive. To tell the two apart, reopen the store
+		// with cluster.json as its anchor, a file that must always exist. If the file disappears, the store
+		// returns a "not mounted" error.
 		anchored, err := opener.Open(ctx, s.url, opener.Options{Observer: s.archives.CountRequest, Keys: s.archives.encryptionKeys,
 			Anchor: layout.ClusterKey})
 		if err != nil {
@@ -100,21 +107,24 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the path of the first destination's marker file. A marker file holds the URL of a
-// destination where this node has written or seen the archive. Earlier lsnode versions do not read the marker
-// files of the other destinations.
+// markerPath returns the path of the marker file for the first archive destination. A marker file is a local
+// file that holds a destination's URL. It lets the node remember that the destination had an archive, and so
+// notice if the archive vanishes.
+//
+// The path has no per-destination suffix, because earlier lsnode versions read only this file.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
 
-// extraMarkerPath returns the path of the local file that records that this node has seen the archive at url.
-// It is used for destinations other than the first, which uses markerPath.
+// extraMarkerPath returns the path of the marker file for an archive destination other than the first. A marker
+// file lets the node remember that the destination had an archive, and so notice if the archive vanishes.
 func (s *destination) extraMarkerPath(url string) string {
 	return s.markerPath() + "-" + fanout.ID(url)
 }
 
-// findMarker returns the path of the local marker file that shows that this node has seen the archive in st,
-// or "" if there is none.
+// findMarker looks for a local marker file that holds the URL of st. Such a file means that this node has seen
+// an archive there before, so the store should not be empty. It returns the file's path, or "" if there is
+// none.
 func (s *destination) findMarker(st store.Store) string {
 	for _, path := range []string{s.markerPath(), s.extraMarkerPath(st.URL())} {
 		if known, err := os.ReadFile(path); err == nil && string(known) == st.URL() {

@@ -1,12 +1,12 @@
 // Package archiving connects a node to the cluster's archive, which has one or more destinations.
 //
 //   - [Archives] opens the destinations. On the primary it creates the archivers and maintains each
-//     destination's owner record, which proves that the destination belongs to this cluster. On every node
-//     it finds restore points and reports the archive's status.
-//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. Unless the operator
-//     adopts the archive, it first checks that no member of the archive's cluster responds.
-//   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current
-//     state as one transaction.
+//     destination's owner record, which proves that the destination belongs to this cluster. On every node it
+//     finds restore points and reports the archive's status.
+//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. It first checks that
+//     the cluster that wrote the archive is no longer running. The flag --adopt-archive skips that check.
+//   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current state
+//     as one transaction.
 //
 // The formats, uploads and restores are implemented in the top-level archive packages, not here.
 //
@@ -18,7 +18,7 @@
 //	primary: DelegateTestRestore ── repeated request ──▶ follower: TestRestoreRunner,
 //	                             ◀─ pending, or result ─ one restore at a time
 //
-// A restore may take hours, so the primary polls instead of waiting in one request. The follower cancels
-// the restore when the polling stops. A new primary that requests the same restore soon enough joins the
-// one in progress.
+// A restore may take hours, so the primary polls instead of waiting in one request. The follower cancels the
+// restore when the polling stops. A new primary that requests the same restore soon enough joins the one in
+// progress.
 package archiving

@@ -89,8 +89,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
-	// Once one destination has a database's commits, wait for the other destinations only until othersCtx is
-	// done.
+	// Getting a database's commits into one archive destination may use the whole timeout. Any further
+	// destinations are less important, so they get a separate deadline that may be shorter.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
 	defer cancelOthers()
 	var (
@@ -102,8 +102,9 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	group.SetLimit(finalFlushConcurrency)
 	for _, d := range a.Databases.All() {
 		group.Go(func() error {
-			// Add the database's last commits to the transaction log. Ignore an error, because the commits that
-			// are already in the log must be archived in any case.
+			// Copy any remaining commits from the database's WAL to the transaction log, which the archiver
+			// uploads. Even if that fails, the commits already in the log must be archived, so ignore the
+			// error.
 			_, _ = d.Flush(ctx)
 			lacking, err := r.Archiver.FlushAll(ctx, othersCtx, d.Name)
 			for _, why := range lacking {

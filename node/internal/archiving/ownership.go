@@ -17,14 +17,16 @@ import (
 // Ownership describes which cluster owns each destination of the archive. A bootstrap uses it to decide which
 // destinations to claim and which to restore from.
 type Ownership struct {
-	// Cluster is the ID of the cluster that has claimed a destination with this node's token, or "" if there is
-	// no such destination.
+	// Cluster is the ID of this node's own cluster, as recorded in the archive. The node recognizes that record
+	// with its secret cluster token. Cluster is "" if no destination has a record that matches the token.
 	Cluster string
 	Owned   []DestinationOwner // the readable destinations that have an owner
 
 	opts     OwnershipOptions
 	readable []readableDestination // all readable destinations
-	silent   []string              // URLs of the readable destinations that have since stopped responding
+	// silent lists the URLs of destinations that responded at the start of the bootstrap but stopped responding
+	// later.
+	silent []string
 }
 
 // DestinationOwner pairs an archive destination with the cluster that owns it.
@@ -134,9 +136,11 @@ func (p *Ownership) URLs() string {
 	return strings.Join(all, ", ")
 }
 
-// RestoreSources returns the destinations from which to restore databases. It omits those that have stopped
-// responding. If any destination has an owner, it also omits the unowned ones, because their content is of
-// unknown origin.
+// RestoreSources returns the archive destinations from which to restore databases. It omits those that have
+// stopped responding.
+//
+// A destination normally records which cluster wrote it. Without that record its content is of unknown origin,
+// so it is used only if no destination has such a record.
 func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {

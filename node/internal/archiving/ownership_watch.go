@@ -10,12 +10,12 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withResponsiveSources calls the read function with [Ownership.RestoreSources]. If one of several destinations
-// stops responding meanwhile, it cancels the call and repeats it without that destination. The destination is
-// also excluded from the bootstrap's later reads and writes.
+// withResponsiveSources runs a callback that reads from the archive's destinations. If one of several
+// destinations stops responding, it cancels the callback and runs it again without that destination. The
+// destination stays excluded for the rest of the bootstrap.
 //
-// Separate small requests detect an unresponsive destination. A timeout on the read function would also drop a
-// destination that is merely slow, and that destination may hold the newest commits.
+// It detects an unresponsive destination by polling with small requests. A timeout on the callback would also
+// drop a destination that is merely slow, and that destination may hold the newest commits.
 func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Place) error) error {
 	for {
 		sources := p.RestoreSources()
@@ -30,8 +30,8 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 		}()
 		err := read(attempt, sources)
 		cancel()
-		// If a destination stopped responding, discard the result of the read function even if it returned no
-		// error. The cancellation may have made it skip a healthy destination too.
+		// If an archive destination stopped responding, the read above was canceled. Discard its result even if
+		// it returned no error, because a canceled read may have skipped healthy destinations too.
 		silent := <-watched
 		if len(silent) == 0 {
 			return err
@@ -44,9 +44,11 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 	}
 }
 
-// awaitSilent polls the sources until some of them stop responding, and returns their URLs. It returns nil when
-// ctx is done. In each poll, it waits for a response from a source that belongs to this cluster. The other
-// sources then have [restore.ShortPatience] to respond.
+// awaitSilent polls the given archive destinations until some stop responding, and returns their URLs. It
+// returns nil when ctx is done.
+//
+// Each poll has a timeout of [restore.ShortPatience]. The timeout starts only after a destination owned by this
+// cluster has responded, so at least one usable destination remains.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,

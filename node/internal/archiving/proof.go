@@ -44,7 +44,9 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 		tick := aligned.After(proofRetryInterval)
 		select {
 		case <-changed:
-			// Do not let frequent state changes speed up retries against a failing store.
+			// A change in the cluster state normally triggers the next attempt immediately. After a failure,
+			// wait for the retry interval anyway, so that frequent changes do not flood a failing store with
+			// requests.
 			if err != nil {
 				<-tick
 			}
@@ -71,8 +73,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	// Confirm the update only if every destination has been updated. A destination that accepted only the old
-	// token would reject this cluster after the rotation.
+	// Update every archive destination for the token rotation, and let the rotation proceed only if all updates
+	// succeed. A destination that knows only the old token would reject this cluster afterward.
 	all, errs := true, []error(nil)
 	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -84,11 +86,12 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates which cluster tokens prove ownership of one destination during a token rotation. It adds
-// the new token or, in the last phase, removes the old one.
+// renewProof updates one archive destination during a rotation of the cluster's token. Early in the rotation,
+// it makes the destination accept the new token as proof of ownership. In the last phase, it revokes the old
+// token.
 //
-// It returns false and no error if this node has not loaded the required tokens yet. It does the same if the
-// node is no longer primary or the rotation has moved on.
+// It returns false and no error if it is too early or too late: this node has not loaded the tokens yet, is no
+// longer primary, or the rotation has moved on.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

@@ -22,9 +22,9 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Keep only the destinations that show that another member has run "lsnode recover" and taken over the
-	// archive. Recognize this cluster by its ID and not by its token, because that member may have rotated the
-	// token since.
+	// Each archive destination has an owner record. Look for records in which another member of this node's
+	// cluster took the archive over with "lsnode recover", and drop the rest. Match records by cluster ID,
+	// because that member may have changed the cluster's token since.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

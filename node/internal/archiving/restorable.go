@@ -14,8 +14,8 @@ import (
 // restorableTimeout limits a call to [Archives.Restorable].
 const restorableTimeout = 30 * time.Second
 
-// Restorable returns, for each database, the most recent span of time to which it can be restored without
-// gaps.
+// Restorable returns, for each database, the time range available for point-in-time recovery. If the archive
+// has gaps, it returns the range after the last gap.
 func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 	ctx, cancel := context.WithTimeout(ctx, restorableTimeout)
 	defer cancel()
@@ -26,7 +26,9 @@ func (a *Archives) Restorable(ctx context.Context) (all []api.Restorable) {
 		listing.Go(func() { byDestination[i] = a.listRestorable(ctx, s.url, names) })
 	}
 	listing.Wait()
-	for i := range names { // use the destination whose range ends last
+	// Each archive destination has its own restorable time range for a database. Report the range that ends
+	// latest.
+	for i := range names {
 		all = append(all, slices.MaxFunc(byDestination, func(a, b []api.Restorable) int { return a[i].To.Compare(b[i].To) })[i])
 	}
 	return all

@@ -32,8 +32,9 @@ func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string)
 }
 
 const (
-	// rollbackHoldTimeout limits how long writers are blocked while the cluster records the pre-rollback state
-	// as a restore point. It is short because applications may wait as little as one second for a lock.
+	// Before a database is rolled back to an earlier time, the cluster records its current position so that the
+	// rollback can be undone. Writers are blocked during that step, and rollbackHoldTimeout limits it. The
+	// limit is short because applications may wait as little as one second for a lock.
 	rollbackHoldTimeout = 500 * time.Millisecond
 	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt is repeated only if
 	// recording the pre-rollback state as a restore point took longer than rollbackHoldTimeout.
@@ -48,7 +49,8 @@ type rollback struct {
 	d     *database.Database
 	term  *role.Session
 	point *restore.Point
-	// exact makes the rollback fail if the restore point may lack commits made before the requested time.
+	// exact is the --exact flag. The archive cannot always restore a database to precisely the requested time.
+	// If exact is set, the rollback then fails instead of using an earlier point.
 	exact bool
 
 	target restore.Target
@@ -115,8 +117,9 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	// A destination that did not respond may have a restore point closer to the target, so warn about it. No
-	// warning is needed if the chosen restore point is exactly the requested transaction.
+	// Warn about each archive destination that did not respond during the search for a restore point. It may
+	// have had a better match for the user's request. Skip the warning if the search found exactly the
+	// requested transaction.
 	if r.point.Position.TXID != r.target.TXID {
 		for _, why := range r.silent {
 			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
@@ -176,8 +179,9 @@ func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// The restore point is the last commit in its archive destination. Another destination did not respond, and
-	// may have later commits from before the requested time. The restore point could therefore be incomplete.
+	// The user asked for a time, and the search ended at the last commit that one archive destination has.
+	// Another destination did not respond. It may hold further commits up to the requested time, so the result
+	// is not known to be exact.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))

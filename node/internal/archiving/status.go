@@ -13,9 +13,9 @@ import (
 // lagThreshold is the minimum age of an unarchived commit at which the archive is reported as lagging.
 const lagThreshold = 10 * time.Second
 
-// Status describes the archive. The primary asks its archivers. Other nodes use the state that the primary
-// last reported, and the progress in the replicated state. Without evidence that archiving works, the state
-// is "unknown" with a reason, not "ok".
+// Status describes the health and progress of the archive. The primary asks its own archivers. Other nodes rely
+// on what the primary has reported, directly and through Raft. If there is no evidence that archiving works,
+// the health is "unknown" with a reason, not "ok".
 func (a *Archives) Status(now time.Time) api.Archive {
 	if a.Config.Archive == "" {
 		return api.Archive{State: api.ArchiveOff}
@@ -49,9 +49,9 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	return places
 }
 
-// reportedStatus describes each destination from what the primary has reported. It is normally called on a
-// follower. If it is called on a primary whose archiver failed to start, the first argument is true and every
-// destination is reported as failing.
+// reportedStatus describes each archive destination on a node that runs no archiver. That node is normally a
+// follower, which relies on the primary's reports. It can also be a primary whose archiver failed to start. The
+// primary argument marks that case, in which every destination is shown as failing.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	// Read the list once, because CombineStatus needs the same databases for every destination.
@@ -92,17 +92,17 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// The state is unknown until this primary has seen the database in the store. Progress recorded in an
-	// earlier term is no evidence, because it may refer to a different store.
+	// Do not call the archive healthy until this primary has seen the database in the store itself. An earlier
+	// primary's record of uploads is not enough, because it may refer to a different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
 	return db, api.ArchiveOK
 }
 
-// reportedDatabaseStatus describes the archive of one database from the progress in the replicated state.
-// startedAt is this node's start time. The state "ok" means only that this progress shows no problem. The
-// caller combines it with the state that the primary has reported, which may be worse.
+// reportedDatabaseStatus returns the archive status of one database, judging only by the upload progress that
+// the primary has recorded in Raft. The result can be "ok" even though the primary has a current error, so the
+// caller must also consult the primary's health report. startedAt is this node's start time.
 func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.Policy, startedAt,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}
@@ -125,8 +125,9 @@ func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.
 	return db, api.ArchiveOK
 }
 
-// CountEarlyDrops adds to a metric the commits that the log dropped because of its size limit. If an archive
-// is configured, it counts only commits that no destination has, and logs a warning about them.
+// CountEarlyDrops updates a metric when the transaction log drops commits early to stay within its size limit.
+// If an archive is configured, it counts only the commits that were not archived yet, and logs a warning about
+// them.
 func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	if !d.Early {
 		return
@@ -134,8 +135,8 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	from := d.From.TXID
 	if a.Config.Archive != "" {
 		reports := a.reports()
-		// Find the highest TXID that any archive destination has. Dropped commits up to that TXID are not
-		// counted, because they are archived.
+		// The transaction log has dropped a range of commits, but those that are already archived are no loss.
+		// Move the start of the range past the newest commit that any archive destination has.
 		for place := range a.destinations {
 			from = max(from, a.report(reports, d.Database, place).TXID)
 		}

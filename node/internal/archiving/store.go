@@ -64,8 +64,8 @@ func (a *Archives) FindIn(ctx context.Context, sources []restore.Place, name str
 	return p, err
 }
 
-// search implements FindIn. If it finds a restore point, it also returns the errors of the destinations that it
-// could not use.
+// search returns the best restore point of a database for target among the given archive destinations. Along
+// with a restore point, it returns the errors of the destinations that it could not use.
 func (a *Archives) search(ctx context.Context, sources []restore.Place, name string, target restore.Target,
 	timeout time.Duration) (p *restore.Point, failures []error, err error) {
 	search := restore.Search{Timeout: timeout}
@@ -92,8 +92,9 @@ func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
-// recovery describes the cluster's last "lsnode recover", for comparison with the recovery that an archive
-// destination records.
+// recovery describes the last "lsnode recover" that this cluster went through. The archive records recoveries
+// too. By comparing the two, a node can detect that another member has recovered without it and taken over the
+// archive.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}

@@ -155,8 +155,10 @@ func (r *Runner) Run(ctx context.Context) {
 // errStopping means that a command was killed or skipped because the node is shutting down.
 var errStopping = errors.New("the node's shutdown timeout expired")
 
-// runHook runs the command for one event until it exits or ctx is done. It also maintains the file
-// [Config.Marker], which records across restarts that a demote hook is still due.
+// runHook runs the user's command for the event e until the command exits or ctx is done.
+//
+// Every promotion must be followed by a demote hook, even if lsnode crashes in between. runHook therefore
+// creates the file [Config.Marker] before a promote hook, and removes it after a demote hook.
 func (r *Runner) runHook(ctx context.Context, e Event) {
 	if e.Kind == Promote {
 		// Record on disk that a demote hook is due, before the promote command runs. If the node is killed
@@ -177,14 +179,14 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		// Remove the file that marks the demote hook as due only now. If a shutdown or crash interrupts the
-		// hook, it then runs again at the next start.
+		// The demote hook has finished, so remove the marker file. If a shutdown or crash interrupts the hook,
+		// the file remains and makes the next start run the hook again.
 		r.setMarker(false)
 	}
 }
 
-// setMarker creates or removes the file [Config.Marker]. Errors are only logged, since the file serves only to
-// run an unfinished demote hook at the next start.
+// setMarker creates or removes the file [Config.Marker], which tells the next start of lsnode to run the demote
+// hook. The running process does not depend on the file, so errors are only logged.
 func (r *Runner) setMarker(promoted bool) {
 	if r.config.Marker == "" {
 		return

@@ -76,8 +76,8 @@ func TestOrder(t *testing.T) {
 	for i, kind := range []Kind{Demote, Promote, PrimaryChange, Demote, Demote} {
 		b.r.Enqueue(Event{Kind: kind, Env: []string{fmt.Sprint("N=", i)}})
 	}
-	// The first command blocks until this file exists, so reaching this point shows that Enqueue did not wait
-	// for it.
+	// The promote hook blocks until this file exists. If Enqueue waited for hooks to finish, the test would
+	// hang before this line.
 	if err := os.WriteFile(told, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// A node that was killed while promoted runs the demote hook at its next start.
+// If a node is killed while it is primary, it runs the demote hook at its next start.
 func TestDemoteAfterKill(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -138,8 +138,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// During shutdown, Run returns when Config.TimeLeft has passed, although a command is still running. The
-// skipped demote hook is queued at the next start.
+// A slow hook cannot delay shutdown beyond Config.TimeLeft. Here the promote hook hangs, so Run returns without
+// completing the demote hook that is queued behind it. The next start must queue the demote hook again.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")

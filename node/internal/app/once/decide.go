@@ -10,9 +10,11 @@ import (
 
 // view holds the inputs from which decide chooses the next action for a "lsnode once" request.
 type view struct {
-	state    *state.State
-	req      api.Once
-	seen     uint64 // Number of attempts to run the command that had already ended when the request arrived.
+	state *state.State
+	req   api.Once
+	// seen is how many runs of the user's command had already ended when this "lsnode once" call began. It
+	// distinguishes old failures from failures that happen while the call waits.
+	seen     uint64
 	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
 	self     string // name of this node
@@ -22,9 +24,11 @@ type view struct {
 type action int
 
 const (
-	wait  action = iota // Wait for a cluster change or the next poll, then decide again.
-	begin               // Start an attempt to run the command on this node's host.
-	// Retry a failed or interrupted command, but only if the databases are unchanged since it began.
+	wait action = iota // Wait for a cluster change or the next poll, then decide again.
+	// begin runs the command given to "lsnode once" on this node's host.
+	begin
+	// beginIfUnchanged reruns the command given to "lsnode once" after a failed or interrupted run. It does so
+	// only if the databases are unchanged since that run began.
 	beginIfUnchanged
 	done
 	fail

@@ -2,9 +2,9 @@
 // The typical use is a database migration before a new release of an application starts.
 //
 // Each host calls "lsnode once", and [Run] chooses one of four actions for the request:
-//   - Wait and decide again, if there is no primary, a conflicting command is running, or another host is to
-//     run the command.
-//   - On the primary, record the databases' positions and have the client run the command.
+//   - Wait and decide again. This happens if there is no primary, if another host is to run the command, or if
+//     a different "lsnode once" command is using the same databases.
+//   - On the primary, record the databases' positions and have the "lsnode once" process run the command.
 //   - If the command has succeeded, wait until the local replicas have its changes.
 //   - Fail, if the command failed or was interrupted.
 //
@@ -17,8 +17,9 @@
 // before it. Otherwise the command may have been applied in part, and only its author knows whether it is safe
 // to repeat. The requests on all hosts then fail and report the point to roll back to.
 //
-// A primary hands its role to another node when it stops. After the restart, a request from its application
-// (--exec) may take the role back in order to run the command. See mayReclaim for the conditions.
+// Restarting the primary's host with a new release moves the primary role to a host that still has the old
+// release. The new migration would then never run. The restarted node may therefore take the role back when its
+// application (--exec) calls "lsnode once". See mayReclaim for the conditions.
 //
 // This package does not run the command. The caller does, on the host that made the request.
 package once

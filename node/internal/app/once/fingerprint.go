@@ -32,8 +32,8 @@ func fingerprintOf(bookmarks map[string]string) fingerprint {
 	return fingerprint{checksum: hex.EncodeToString(sum.Sum(nil)[:16])}
 }
 
-// fingerprintBefore returns a value that identifies the content of the databases just before the command of t
-// started.
+// fingerprintBefore returns a value that identifies the content of the databases just before the task t
+// started. A task is a user's command, such as a migration, that "lsnode once" runs.
 func fingerprintBefore(t state.Task) fingerprint {
 	return fingerprint{bookmarks: t.Before, checksum: t.Contents}
 }

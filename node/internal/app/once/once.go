@@ -52,21 +52,22 @@ type Host interface {
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run handles one "lsnode once" request until it has an outcome or ctx is done. It calls report for each step
-// that the client must know about: wait, run the command, stop it, done or failed. After telling the client
-// to run the command, Run blocks until that attempt ends. If ctx is done before then, the attempt counts as
-// interrupted.
+// Run serves one call of "lsnode once", which runs a user's command on one host of the cluster. The client is
+// the "lsnode once" process, and it executes the command itself. Run sends it instructions and the final
+// outcome through the report callback.
 //
-// A failed command is reported as a step, not as an error. Run returns an error if the cluster refuses the
-// request (api.ErrRefused), ctx is done while it waits, report fails, or the task's record in the cluster
-// state cannot be read or written.
+// After telling the client to start the command, Run blocks until the command has ended or must be stopped. If
+// ctx is done first, the command counts as interrupted.
+//
+// A failure of the command goes to the report callback and is not an error of Run. Errors mean that the call
+// itself could not be served, for example because the cluster refused it (api.ErrRefused).
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		// The variable seen counts the attempts to run the command that ended before this request arrived, so
-		// exclude the running attempt. If that attempt fails, this request then reports the failure instead of
-		// retrying the command.
+		// The user's command is already running for another "lsnode once" call. If that run fails, this call
+		// must report the failure and not retry the command. Only failures from before this call are retried,
+		// so leave the current run out of the count of earlier runs.
 		seen--
 	}
 	tick := time.NewTicker(pollInterval)
@@ -88,8 +89,8 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			if begun || err != nil {
 				return err
 			}
-			// The command could not start yet, so the loop tries again. Reuse the last waiting message, because
-			// the code below sends the client a message only when it changes.
+			// The user's command could not start yet, so try again in the next iteration. Keep the previous
+			// status text, so that no new message is sent to the client.
 			why = last
 		}
 		if why != last {
@@ -110,8 +111,9 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 	}
 }
 
-// awaitReplicas waits until the local replicas have the changes of a command that succeeded, and reports
-// OnceDone. It reports OnceFailed instead if those changes have been lost from the cluster's history.
+// awaitReplicas finishes a "lsnode once" call after the user's command has succeeded on the primary. It waits
+// until the local replicas have the command's changes, and then reports success. It reports a failure if the
+// cluster has lost those changes.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
 	// t.After holds the databases' positions after the command succeeded. It can be empty, for example if there
@@ -183,11 +185,12 @@ type attempt struct {
 	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
-// try tells the client to run the command, and blocks until that attempt ends. It returns false and no error if
-// a possibly transient condition prevented the start.
+// try has the "lsnode once" process run the user's command, and blocks until that run ends. It returns false
+// and no error if the command could not start yet and the caller should try again.
 //
-// If onlyIfUnchanged is set and the databases have changed since the previous attempt began, try reports a
-// failure instead and returns true. The why argument describes how the previous attempt ended.
+// onlyIfUnchanged is for repeating a run that failed or was interrupted. If the databases have changed since
+// that run began, try does not repeat it. It reports a failure that includes the text in why, and returns true
+// because the request is finished.
 func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
@@ -196,9 +199,9 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	before := fingerprintOf(bookmarks)
 	old, _ := r.h.State().Task(r.req.ID)
 	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
-		// The previous attempt to run the command cannot be repeated safely, so this request fails. Record that
-		// attempt as interrupted, unless it already has an outcome. The "lsnode once" requests that wait on
-		// other hosts then fail as well.
+		// The databases have changed since the previous run of the user's command began. The command may be
+		// half applied, so fail instead of repeating it. If that run has no recorded outcome, record it as
+		// interrupted. The "lsnode once" calls on other hosts see the outcome and stop waiting.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
@@ -230,13 +233,13 @@ func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 	for {
 		changed := r.h.Changed()
 		switch t, _ := r.h.State().Task(task.ID); {
-		// The client must stop the command: the cluster state shows that this attempt to run it was
-		// interrupted, or that a newer attempt has started.
+		// The cluster has recorded this run of the user's command as interrupted, or has started a newer run.
+		// Tell the "lsnode once" process to stop the command.
 		case t.Attempt != task.Attempt, t.End == state.TaskCutOff:
 			return r.reportStop()
 		case t.End != "":
-			// The command has finished. No message to the client is needed, because the client itself reported
-			// the exit status.
+			// The user's command has finished. The "lsnode once" process that ran it already knows the result,
+			// so there is nothing to report.
 			return nil
 		}
 		select {
@@ -255,21 +258,21 @@ func (r *attempt) reportStop() error {
 		Text: "this node is no longer the primary, and its databases are read-only"})
 }
 
-// recordInterrupted records in the cluster state that the command was interrupted because the client that ran
-// it is gone. If recording fails, the command counts as running until the cluster has a primary with a new
-// epoch, and as interrupted from then on.
+// recordInterrupted records in the cluster state that the user's command was interrupted, because the "lsnode
+// once" process that ran it is gone. If recording fails, the cluster considers the command to be running until
+// the next epoch begins.
 func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTimeout)
 	defer cancel()
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore waits until the databases' current content is archived, so that a rollback can undo the "lsnode
-// once" command that is about to run. The note result is a warning for the user if archiving failed or there is
-// no archive.
+// archiveBefore waits until the databases' current content is archived, so that the user can undo the "lsnode
+// once" command that is about to run. If archiving fails or there is no archive, it returns a warning for the
+// user.
 //
-// Despite its name, the archived result reports only whether to offer the user a rollback. It is false if there
-// is no archive or no database exists yet. It is true even if archiving failed or timed out.
+// The boolean result says whether to offer the user a rollback. It is true if an archive is configured and a
+// database exists, even if archiving failed.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
@@ -289,8 +292,8 @@ func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (
 	return "", archived
 }
 
-// permanentError returns err if it is a refusal (api.ErrRefused) or ctx is done. Otherwise it returns nil,
-// so that the caller retries.
+// permanentError filters out errors that are worth a retry, by returning nil for them. It returns err unchanged
+// if a retry is pointless: the error is [api.ErrRefused], or ctx is done.
 func permanentError(ctx context.Context, err error) error {
 	if errors.Is(err, api.ErrRefused) || ctx.Err() != nil {
 		return err
@@ -314,7 +317,8 @@ func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) 
 	if e.Status == 0 {
 		r, databases := attempt{h: h}, e.Databases
 		if len(databases) == 0 {
-			// No databases were named, so use all of them, including those that the command created.
+			// The user did not name any databases. Use every database, including those that the user's command
+			// created.
 			databases = append(slices.Collect(maps.Keys(t.Before)), h.Databases()...)
 			slices.Sort(databases)
 			databases = slices.Compact(databases)

@@ -17,36 +17,38 @@ import (
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
-	// reclaimDelay is how long a "lsnode once" request on a restarted former primary waits for the current
-	// primary's host to run the command. After that, the node may take the primary role back to run the command
-	// itself (see mayReclaim).
+	// A restarted former primary may take the primary role back, so that "lsnode once" can run a new release's
+	// migration on its host. reclaimDelay is how long the node waits first. The delay gives the current
+	// primary's host a chance to run the migration.
 	reclaimDelay = 5 * time.Second
-	// reclaimTimeout limits the switchover with which a restarted node takes the primary role back.
+	// reclaimTimeout limits the switchover that makes a restarted node primary again, so that "lsnode once" can
+	// run a migration on its host.
 	reclaimTimeout = 30 * time.Second
 )
 
 // Reclaimer is a [Host] that can become primary again after a restart. A primary hands its role to another node
 // when it shuts down, and Reclaim takes the role back.
 type Reclaimer interface {
-	// Successor returns the epoch of the new primary from the last time that this node handed the role over at
-	// shutdown. It returns 0 if no such handover is recorded, or if Reclaim has been called since.
+	// Successor returns the epoch of the primary that replaced this node when this node shut down. It returns 0
+	// if no such handover is recorded, or if this node has already tried to take the role back.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
-	// Reclaim requests a switchover to this node. It fails if it has been called before.
+	// Reclaim requests a switchover to this node. A node process gets only one attempt, so later calls fail.
 	Reclaim(ctx context.Context) error
 }
 
-// mayReclaim reports whether a "lsnode once" request may move the primary role to this node in order to run its
-// command.
+// mayReclaim reports whether this node may take the primary role back in order to run a "lsnode once" command,
+// such as a migration.
 //
 // Suppose that the primary's host is restarted with a new release of the application. The primary role moves to
-// a host that still has the old release, so the new migration never runs. The restarted node should therefore
-// take the role back.
+// a host that still has the old release. Migrations run only on the primary, so the new one would never run.
+// The restarted node should therefore take the role back.
 //
-// However, release IDs have no order, so a host with an outdated release looks like a host with a new one. To
-// keep such a host from running its command, only the node that handed the role to the current primary may take
-// it back. No "lsnode once" command may have started since that handover.
+// Release IDs have no order, so lsnode cannot tell a new release from an outdated one. Two conditions guard
+// against running an outdated migration:
+//   - This node handed the role directly to the current primary.
+//   - The cluster has not started any "lsnode once" command since that handover.
 func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) bool {
 	_, tried := s.Task(req.ID)
 	begunSince := slices.ContainsFunc(s.Tasks, func(t state.Task) bool { return t.Epoch >= successor })
@@ -54,17 +56,19 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch delays taking the primary role back for a waiting "lsnode once" request. It tracks how long this
-// node has been allowed to take the role.
+// reclaimWatch is a timer for one waiting "lsnode once" call. The call's command can run only on the primary,
+// so a restarted former primary may ask for its role back. reclaimWatch delays that switchover by reclaimDelay.
 type reclaimWatch struct {
-	// since is when this node became allowed to take the primary role back. It is zero while that is not
-	// allowed.
+	// since is when this node first met the conditions for requesting a switchover to itself (see mayReclaim).
+	// It is reset to zero when the conditions no longer hold or the request is made.
 	since time.Time
 }
 
-// step requests a switchover to this node once the node has been allowed to take the primary role back for
-// reclaimDelay. It returns an error only if the report callback fails. A failed switchover is reported to the
-// "lsnode once" client, which keeps waiting for its command to run.
+// step checks whether this node may become primary again in order to run a "lsnode once" command. When the
+// answer has been yes for a period of reclaimDelay, step requests a switchover.
+//
+// A failed switchover is only reported to the user, and "lsnode once" keeps waiting. step returns an error only
+// if the report callback fails.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
 	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
@@ -108,8 +112,9 @@ func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }
 
-// ReadHandover returns the epoch of the primary that took over from this node at a shutdown, as recorded in the
-// data directory. It returns 0 if there is no readable record for the cluster.
+// ReadHandover returns the epoch that [RecordHandover] saved in the data directory. That epoch belongs to the
+// primary that replaced this node when this node shut down. The result is 0 if there is no readable record for
+// the given cluster.
 func ReadHandover(dataDir, cluster string) (successor uint64) {
 	var r handoverRecord
 	if err := durable.ReadJSON(handoverPath(dataDir), 1, &r); err != nil || r.Cluster != cluster {
@@ -118,6 +123,7 @@ func ReadHandover(dataDir, cluster string) (successor uint64) {
 	return r.Successor
 }
 
-// ForgetHandover deletes the record that this node handed the primary role over at shutdown. The node needs
-// that record to take the role back, so deleting it prevents a second attempt, even after a restart.
+// ForgetHandover deletes the file that [RecordHandover] wrote when this node gave up the primary role at
+// shutdown. The file entitles the node to ask for the role back. The node deletes it before asking, so that it
+// asks only once, even across restarts.
 func ForgetHandover(dataDir string) error { return durable.Remove(handoverPath(dataDir)) }

@@ -30,20 +30,21 @@ var migrationDirs = []string{"migrate", "migrations", "alembic"}
 // third-party code or files that differ between hosts.
 var skippedDirs = []string{"node_modules", "vendor", "tmp", "log", "__pycache__", "site-packages", "target"}
 
-// sqliteMagic is the header of every SQLite database. Files that start with it are left out of the release
-// ID, because running the command changes them.
+// sqliteMagic is the header of every SQLite database. "lsnode once" identifies a release of an application by
+// hashing its files. It skips files with this header, because running a migration changes them.
 var sqliteMagic = []byte("SQLite format 3\x00")
 
 // Release identifies a version of the application for "lsnode once", if the user gives no --id. The ID is a
 // checksum of the command and of files such as migrations. It stays the same across restarts and changes when
 // those files change.
 type Release struct {
-	ID    string
-	Files int // number of files hashed into ID
-	// Unhashed names a script that the command mentions but that is not hashed into the release ID, such as
-	// m.sql in sh -c 'sqlite3 db <m.sql'. It is empty if there is none.
+	ID string
+	// Files is the number of application files, such as migrations, that went into the release's checksum.
+	Files int
+	// Unhashed names a script that appears in the user's "lsnode once" command but is missing from the checksum
+	// in ID. An example is m.sql in sh -c 'sqlite3 db <m.sql'. It is empty if there is no such script.
 	//
-	// Such files are not hashed automatically, because the command may write to them. The release ID would then
+	// Such files are not hashed automatically, because the command may write to them. The checksum would then
 	// change, and a completed migration would run again as a new release.
 	Unhashed string
 }
@@ -96,8 +97,9 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 // scriptName matches the path of a script inside shell or SQL text.
 var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
 
-// unhashed returns the first existing script file that the command mentions but that was not considered for the
-// release ID. It returns "" if there is none.
+// unhashed looks for a script that the release's checksum misses, such as m.sql in sh -c 'sqlite3 db <m.sql'.
+// It returns the first script name in the command whose file exists but was not visited during hashing. It
+// returns "" if there is none.
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
@@ -148,8 +150,8 @@ func findMigrations(dir string) (found []string, err error) {
 			}
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			// Only subdirectories can be migration directories. Ignore read errors, because the user's command
-			// could not read those entries either.
+			// Skip files and the root directory. Also skip unreadable entries, because the user's migration
+			// tool cannot read them either.
 			return nil
 		}
 		switch name := d.Name(); {

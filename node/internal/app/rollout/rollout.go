@@ -46,8 +46,8 @@ type Host struct {
 
 // Restart asks one host to restart its application.
 type Restart struct {
-	// Epoch is the epoch in which the rollout started. If a later epoch begins, the host stops waiting for the
-	// restart to finish and reports an error.
+	// Epoch is the primary's epoch when "lsnode restart-app" began. If a later epoch begins, the host that
+	// received this request stops waiting for its application to come up, and reports an error.
 	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
 }
@@ -173,8 +173,9 @@ func (r *rollout) check(ctx context.Context, hosts []Host) (targets, down []Host
 	return targets, down, nil
 }
 
-// mayContinue returns an error if the rollout must stop before the next host: ctx is done, the primary has
-// changed, or the lock cannot be renewed.
+// mayContinue returns an error if a rolling restart must not proceed to the next host, because ctx is done or
+// the primary has changed. It also renews the lock that keeps two rolling restarts from overlapping, and fails
+// if it cannot.
 func (r *rollout) mayContinue(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
@@ -185,8 +186,11 @@ func (r *rollout) mayContinue(ctx context.Context) error {
 	return r.sendLock(ctx, r.lock)
 }
 
-// restart restarts the application on one host and reports the progress. The caller reports a failure.
-// Canceling ctx does not interrupt the call, so the rollout keeps its lock while the host is restarting.
+// restart restarts the application on one host. It sends progress messages to the user, but a failure is only
+// returned in the result.
+//
+// It ignores cancellation of ctx. Returning early would let a second rolling restart begin while this host is
+// still restarting.
 func (r *rollout) restart(ctx context.Context, h Host, timeout time.Duration) Result {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout+stopAllowance)
 	defer cancel()
@@ -222,7 +226,9 @@ func (r *rollout) holdLock(ctx context.Context) (release func()) {
 		for {
 			select {
 			case <-time.After(renewInterval):
-				_ = r.sendLock(ctx, r.lock) // mayContinue detects a lost lock before the next host
+				// Ignore a failed renewal. The lock is renewed again before the next host is restarted, and a
+				// failure there stops the rolling restart.
+				_ = r.sendLock(ctx, r.lock)
 			case <-stop:
 				return
 			}
