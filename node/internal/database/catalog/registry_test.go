@@ -125,8 +125,9 @@ func TestVacantNames(t *testing.T) {
 	vacant(false)
 }
 
-// The registry remembers across a restart that a database was unregistered. Once that database's file is gone,
-// another file can be found under the same database name.
+// The registry remembers across a restart that a database was removed from replication. Such a database is not
+// tied to its old path: after app.db is renamed to app.sqlite3, a directory scan accepts the new file as the
+// database "app".
 func TestLeftDatabases(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r := registryAt(t, cfg)
@@ -235,8 +236,8 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A new replica gets the file name that the cluster has recorded for the database. A replica that an earlier
-// lsnode version named differently keeps its name until an operator renames it.
+// A new replica gets the file name that the cluster has recorded for the database. Older lsnode versions may
+// have chosen a different name. An existing replica stays under that name until an operator renames the file.
 func TestFilesAreCalledAlike(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	old, right := filepath.Join(cfg.DBDir, "app.db"), filepath.Join(cfg.DBDir, "app.sqlite3")

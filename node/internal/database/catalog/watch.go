@@ -101,9 +101,8 @@ type folderWatch struct {
 	watched map[string]bool
 }
 
-// add watches the directories that are not watched yet. It skips a subdirectory that has been removed since the
-// scan. If nothing is watched yet, a missing directory is an error, because the first directory added is the
-// root of the scan.
+// add starts an inotify watch on each of the given directories that has none yet. The top-level directory is
+// added first and must exist. Subdirectories can be deleted at any moment, so add skips any that are missing.
 func (w *folderWatch) add(folders []string) error {
 	for _, dir := range folders {
 		if w.watched[dir] {

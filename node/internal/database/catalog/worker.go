@@ -42,9 +42,9 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops the worker of each database that is missing from names, which must be sorted. It then calls
-// the forget callback and removes that database from the set. It also removes unregistered databases that have
-// no worker.
+// KeepOnly stops replicating every database that is not listed in names, which must be sorted. It stops the
+// goroutine of each such database, calls the forget callback, and closes the database. It also closes databases
+// that were removed from replication and have no goroutine to stop.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -58,8 +58,11 @@ func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*
 	s.dropUnregistered(ctx, workers)
 }
 
-// dropUnregistered drops unregistered databases that have no worker. Such databases exist if the node was
-// down when they were unregistered, or if it found them in its log before it knew the cluster state.
+// dropUnregistered closes databases that the cluster no longer replicates, and removes them from s. It handles
+// those that have no follower or primary goroutine running on this node.
+//
+// Such a database exists if it was removed from replication while this node was down. The node may also have
+// found it in the transaction log before learning the cluster state.
 func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if workers[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
@@ -75,15 +78,16 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 	}
 }
 
-// Reregistered returns the databases that this node has marked as unregistered but that the cluster state
-// lists as registered.
+// Reregistered returns the databases that were removed from replication and then added back. The cluster lists
+// them as replicated again, but this node still has them marked as removed.
 func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim handles databases that were unregistered and then registered again. It clears this node's own record
-// that they are unregistered, so that replication can resume. The cluster state must be up to date.
+// Reclaim lets replication resume for databases that were removed from replication and then added back. This
+// node marked them as removed on its disk, and Reclaim clears those marks. The cluster state must be up to
+// date.
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {

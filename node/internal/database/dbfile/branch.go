@@ -13,12 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to reconstruct the database as it was before the commits that are being
-// quarantined. It returns the numbers of the pages that those commits changed, and their earlier content where
-// the log still has it.
+// branchPoint collects the data needed to undo commits that the cluster lacks, so that an operator can see what
+// they changed. It returns the numbers of the changed pages, and their old content if the transaction log still
+// has it.
 //
-// The snapshot includes those commits. The from argument is the position before them, and the last argument is
-// the end of the log.
+// The caller passes the position before those commits, the log's newest position, and a snapshot of the
+// database that includes the commits.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -35,9 +35,9 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 			}
 		}
 	}
-	// The file may also have commits that were never logged. Find their pages by comparing the snapshot with
-	// the stored page checksums. That works only if those checksums describe the end of the log. Otherwise,
-	// assume that any page may have changed.
+	// The database file may also have commits that never reached the transaction log. To find the pages that
+	// they changed, compare the file's pages with the stored page checksums. If those checksums are out of
+	// date, assume that any page may have changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)
@@ -64,8 +64,8 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 	return b, nil
 }
 
-// omitUnchanged drops each page that has the same content in the snapshot. Pages listed in the changed set
-// are always kept.
+// omitUnchanged filters old page versions, to avoid saving duplicates of pages that a newer snapshot of the
+// database already holds. It skips the comparison for pages that are known to have changed, and keeps them.
 func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())

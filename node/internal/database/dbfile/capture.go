@@ -85,12 +85,12 @@ func (d *Database) Adopt(ctx context.Context, epoch walstream.Epoch,
 	return nil
 }
 
-// AcceptCurrentFile lets a database that is registered again continue from the current content of its file. It
-// records that applications may have written to the file. The primary then replicates differences from the log
-// as commits instead of repairing them.
+// AcceptCurrentFile prepares a database that was removed from replication and is now being added back.
+// Applications may have written to its file in between. AcceptCurrentFile records that possibility, so that the
+// primary replicates their changes instead of undoing them as damage.
 //
-// It does nothing if the file is missing or marked read-only, or if the database has no log. The database must
-// be closed and not in use by a follower or primary.
+// It does nothing if the file is missing or read-only, or if the database has no transaction log. The database
+// must be closed and not in use by a follower or primary.
 func (d *Database) AcceptCurrentFile(ctx context.Context) error {
 	if ordinary, _ := apply.Ordinary(ctx, d.Path, d.Embedded); !ordinary || d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -116,15 +116,15 @@ type CaptureOptions struct {
 	Sole bool
 }
 
-// Resume starts capturing the applications' commits from the WAL, beginning at the end of the log. The caller
-// passes the header of the log's newest record.
+// Resume starts copying application commits from SQLite's WAL into lsnode's transaction log. The caller passes
+// the header of the log's newest record, and copying continues from there.
 //
-// If the WAL does not continue from that record, commits may have been missed. Resume then compares all pages
-// and ships the difference as one transaction. That cannot undo logged commits, because a node brings its file
-// up to the end of the log before it becomes primary.
+// If the WAL does not continue from that record, commits may have been missed. Resume then checks every page of
+// the database and replicates the changed pages as one transaction. This relies on the file already containing
+// every logged commit, which a node ensures before it becomes primary.
 //
-// If pages were changed outside SQLite, [reconcile.DecidePrimary] decides whether Resume ignores them as
-// damage, captures them, or returns [ErrDisplaced].
+// A program may also have changed pages without using SQLite. Depending on [reconcile.DecidePrimary], Resume
+// ignores those changes as damage, replicates them, or returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}
@@ -176,13 +176,14 @@ func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.
 	return c, nil
 }
 
-// maxDamagedPages distinguishes a damaged file from an overwritten one. If at most this many pages were changed
-// outside SQLite, the file can count as damaged. With more, it counts as overwritten, for example by an old
-// backup.
+// maxDamagedPages is the largest number of unexpectedly changed pages that a primary treats as repairable
+// damage. If more pages change without going through SQLite, it assumes that the whole file was overwritten,
+// for example with an old backup.
 const maxDamagedPages = 2
 
-// ObserveCaptureError converts the error that stopped capture into the facts about the file that
-// [reconcile.DecidePrimary] needs.
+// ObserveCaptureError works out what happened to the database file, given the error that stopped the primary
+// from reading commits from the WAL. For example, the file may have been replaced or damaged.
+// [reconcile.DecidePrimary] uses the result to choose how to recover.
 func (d *Database) ObserveCaptureError(ended error) reconcile.Observation {
 	o := reconcile.Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true}
 	var wrong *capture.Rewritten

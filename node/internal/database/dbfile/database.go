@@ -70,9 +70,10 @@ type Shared struct {
 	openCount atomic.Int64 // number of open databases
 }
 
-// idleStagger spreads out the checkpoints of idle replicas. When a database is opened, its checkpoint delay is
-// extended by idleStagger times the number of open databases. A failover writes to all replicas at once, and
-// simultaneous checkpoints would delay its completion.
+// idleStagger spreads out the checkpoints of idle replicas. After a failover, the new primary sends a
+// transaction for every database, so all replicas would become due for a checkpoint together and slow the
+// failover down. Each database therefore waits an extra idleStagger for every database that was already open
+// when it was opened.
 const idleStagger = 10 * time.Millisecond
 
 // Database is the local state of one database: its file, its table of page checksums, and the metadata that
@@ -90,8 +91,8 @@ type Database struct {
 	// content is locked while a follower changes the file's content, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
-	// opened tracks the checkpoint goroutine, and is nil while the database is closed. Guarded by the content
-	// mutex.
+	// opened is non-nil while the database is open, and is used to stop its background checkpoint goroutine.
+	// Guarded by Database.content.
 	opened *opened
 	// frozen holds the write lock of an existing file that is not replicated yet, or is nil. The lock keeps the
 	// file unchanged while it is compared with other hosts' files or with the cluster's history. Guarded by the
@@ -111,27 +112,27 @@ type Database struct {
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
-	// ClosedAt is the last moment at which the file was read-only ("closed" to writers), as a [Clock] time.
-	// [Database.Unfence] sets it just before it makes a read-only file writable; until then it is 0. A brief
-	// read-only period during a canceled switchover does not count.
+	// ClosedAt is the [Clock] time at which the database last changed from read-only ("closed") to writable. It
+	// is 0 before the first such change. Resuming writes after a canceled switchover does not update it.
 	ClosedAt atomic.Int64
 	// handover describes the last switchover (planned change of primary) away from this node, or is nil.
 	// [Database.Unfence] clears it when it makes the read-only file writable again.
 	handover atomic.Pointer[handoverRecord]
 
-	// Set while all clients are locked out because the WAL or wal-index is unusable. Only the running follower
-	// or primary uses it.
+	// unusable is non-nil while all clients are locked out because the WAL or wal-index is missing or damaged.
+	// The field needs no mutex, because only the goroutine that runs this database as follower or primary
+	// accesses it.
 	unusable *unusable
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// replacement is set if another program has removed or replaced the open database file of a current or
-	// former primary, or broken its WAL. While it is set, this node locks writers out of any new file at the
-	// path. Only the running follower or primary uses it.
+	// replacement is non-nil while this node blocks writes to any new file that appears at the database's path.
+	// A current or former primary does so after another program has removed, replaced or damaged the database's
+	// files. Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL is set if this node is the only voter, its WAL became unusable, and the WAL's commits have not
-	// been restored from the log. It causes a warning that commits may have been dropped, and is cleared when
-	// capture resumes. Only the running primary uses it.
+	// lostWAL means that the cluster's only voter has lost this database's WAL and has not restored the commits
+	// in it. The flag triggers a warning that commits may have been dropped. It is cleared once the primary
+	// reads new commits again. Only the primary's goroutine for this database accesses it.
 	lostWAL bool
 
 	Parts
@@ -141,8 +142,9 @@ type Database struct {
 // closes them; they are nil while it is closed.
 type Parts struct {
 	File *sqlitedb.DB
-	// Table holds a checksum for each page. It normally describes the database at the end of the log, but it
-	// can be empty or out of date until the file has been reconciled with the log.
+	// Table holds a checksum for each page of the database, normally as of the newest commit in the transaction
+	// log. It can be empty or out of date, for example after a crash, until it is rebuilt from the database
+	// file.
 	Table   *pagesum.Table
 	Replica *apply.Replica // applies transactions and makes the file read-only or writable
 }
@@ -162,12 +164,14 @@ type opened struct {
 	done chan struct{}      // closed when the goroutine has exited
 }
 
-// Open opens the database file, its table of page checksums, and the metadata that this node stores about the
-// file. It updates the checksums from the log if possible. It does nothing if the database is already open.
+// Open opens the database file, its page checksums, and this node's metadata about the file. It brings the
+// checksums up to date from the transaction log if possible. It does nothing if the database is already open.
 //
-// Open returns [ErrAbsent] if the file is missing or is only a placeholder (an empty read-only database that
-// reserves the path). Without the convert argument, an empty file also counts as missing. With it, Open may
-// switch the file to WAL mode, and it removes a placeholder.
+// Open returns [ErrAbsent] if the file is missing, or if it is just a placeholder that lsnode created to
+// reserve the path.
+//
+// If convert is true, Open may switch the file to WAL mode, and it deletes a placeholder. If convert is false,
+// Open treats an empty file as missing.
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -242,7 +246,8 @@ func (d *Database) Close(ctx context.Context) error {
 	return err
 }
 
-// forgetSQLWait limits the wait for the SQL worker, which must never stall the node.
+// forgetSQLWait limits how long the node waits for the process that runs client SQL to close its connections to
+// a database. That process must never stall the node.
 const forgetSQLWait = 250 * time.Millisecond
 
 // forgetSQL makes the SQL worker close its pooled connections to the database. They would keep the file open,
@@ -253,7 +258,8 @@ func (d *Database) forgetSQL(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetSQLWait)
 	defer cancel()
-	// A failure is harmless, because the SQL worker also closes its connections after a short idle time.
+	// Ask the process that runs client SQL to close its connections to this file. If the request fails, logging
+	// is enough: that process closes idle connections after a short time anyway.
 	if err := d.ForgetSQL(ctx, d.Path); err != nil {
 		d.Logger.Debug("cannot close the SQL worker's connections", "database", d.Name, "error", err)
 	}
@@ -275,8 +281,8 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error
-	// Check for an overwritten file once more, because the follower's periodic check may have missed a recent
-	// overwrite.
+	// Another program may have copied a file over the replica since the follower last checked. Record any such
+	// overwrite before closing, so that the foreign data is not later mistaken for damage and discarded.
 	if d.Replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
@@ -301,13 +307,14 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
 // progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// Another program may have replaced the open file with a new one. On a primary, or on a former primary whose
-// file is not a replica yet, Fence makes the new file read-only too. Elsewhere it leaves the new file for
-// [Database.Settle] to handle.
+// Another program may have replaced the open file with a new one. A primary, or a node that is still stepping
+// down as primary, makes the new file read-only too. A follower leaves the new file for [Database.Settle] to
+// handle.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// ErrRevoked means that the attempt had to invalidate the wal-index (the -shm file) to lock clients
-		// out. Retry: the next attempt closes the now unusable files and opens the database again.
+		// If the database is too damaged to be made read-only, fenceOnce blocks all clients by invalidating the
+		// wal-index, and returns ErrRevoked. This node's own open files are then unusable too. Try again: the
+		// next call reopens the database.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -317,9 +324,9 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// The WAL or wal-index is unusable, and recovering from that is slow. The next primary is waiting for
-		// this call, so just lock writers out and leave the recovery to the next Fence, Settle or Close. Until
-		// then, the guard (the watchdog process) still lists the database as writable.
+		// This primary's WAL or wal-index is unusable. Recovery is slow, and would delay the next primary,
+		// which cannot start until writes stop here. So only lock writers out now, and recover later. The
+		// database stays registered with the watchdog process until that recovery.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -342,9 +349,11 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 	return d.openAndFence(ctx)
 }
 
-// openAndFence opens the database file and makes it read-only. If the file of a replicated database is still
-// writable, it may have commits that the log lacks. openAndFence records that first, so that the read-only file
-// is not mistaken for a clean replica after a crash.
+// openAndFence opens the database file and makes it read-only.
+//
+// A replicated database that is still writable may have commits that are missing from the transaction log.
+// openAndFence notes this possibility on disk before it makes the file read-only. After a crash, the file is
+// then not mistaken for an unmodified replica.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -364,8 +373,8 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// markDirty closes the database if it has to remove a WAL left over from another file at this path. Open
-	// the database again in that case.
+	// The step above closes the database when it removes a stale WAL that belonged to an earlier file at this
+	// path. In that case, start over to reopen the database.
 	if !d.IsOpen() {
 		return d.openAndFence(ctx)
 	}
@@ -373,9 +382,11 @@ func (d *Database) openAndFence(ctx context.Context) error {
 }
 
 // CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten or
-// replaced its content. If the open files are no longer usable or cannot be made read-only, it leaves them open
-// for [Database.Fence] and returns nil. Applications may still be connected to those files, and this node may
-// be unable to lock them out once it has closed its own descriptors.
+// replaced the file.
+//
+// Closing is safe only after writes are blocked, because this node may need its open descriptors to lock out
+// connected applications. So if CloseDisplaced cannot block writes, it leaves the database open and returns
+// nil. A later [Database.Fence] tries again.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -405,9 +416,9 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
-		// This node may hold the write lock without having set the read-only flag in the database header,
-		// typically because the disk is full. Notify the guard (the watchdog process), which would otherwise
-		// take the held lock for a hang and kill the node.
+		// This node may have taken the write lock but failed to mark the file read-only, typically because the
+		// disk is full. It then keeps the lock to block writers. Tell the watchdog process that this is
+		// deliberate, or the watchdog would conclude that the node is hung and kill it.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -420,20 +431,20 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openReplica opens the database file for use as this node's replica. If the node has neither a log nor a
-// recorded position for the file, the first matching rule applies:
+// openReplica opens the database file for use as this node's replica.
 //
-//   - If Replace is set, or the file is an unreadable former replica, openReplica renames the file and returns
-//     [ErrAbsent].
-//   - A file without rows is reused as the replica.
-//   - Any other file is rejected with [ErrForeign].
+// The path may hold a file that the node knows nothing about. If that file has no rows, openReplica normally
+// reuses it. Otherwise it returns [ErrForeign], to protect the file's data.
+//
+// With the --replace flag, openReplica instead renames the unknown file and returns [ErrAbsent]. It does the
+// same with a corrupt replica that has no transaction log.
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		// A replica must be in WAL mode. Converting the file is safe here, because it has no rows or belongs to
-		// a database that is already replicated.
+		// A replica must be in WAL mode, so convert the file. This does not alter unrelated data: either the
+		// file has no rows, or lsnode already manages the database at this path.
 		err = d.Open(ctx, true)
 	}
 	switch {
@@ -442,14 +453,15 @@ func (d *Database) openReplica(ctx context.Context) error {
 	case err == nil:
 		rowless, rerr := d.fenceIfRowless(ctx)
 		if rerr == nil && rowless && !replace {
-			// The file has no data to preserve, so mark it to be overwritten in place instead of renaming it.
-			// Connections that already have the file open then see the replica's content.
+			// A file already exists where the replica belongs, but it has no rows to preserve. Mark it to be
+			// overwritten with the primary's data. Unlike renaming the file away, this lets applications that
+			// already have it open see the replicated data.
 			return d.Replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
 	case d.isForeign(err):
-		// The file is unreadable or not in WAL mode, and was never this node's replica. Clear the error, so
-		// that the code below treats it like any other unknown file and rejects or renames it.
+		// The open failed because an unrelated file occupies the replica's path. Clear the error and continue
+		// below, where such a file is either rejected or renamed.
 		err = nil
 	case unreadable(err) && d.TXLog.Last(d.Name).IsZero():
 		// The file is a corrupt replica or was put there by another program. No reader can use it.
@@ -469,9 +481,9 @@ func (d *Database) openReplica(ctx context.Context) error {
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 }
 
-// isForeign reports whether an error from [Database.Open] shows that the file cannot be this cluster's replica.
-// The file must be unreadable or not in WAL mode. In addition, this node must have neither a log nor stored
-// metadata for the database.
+// isForeign reports whether [Database.Open] failed because an unrelated file occupies the replica's path. It
+// returns true if the file is unreadable or not in WAL mode, and this node has no transaction log or metadata
+// for the database.
 func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -493,12 +505,12 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath returns the path, without the "-wal" suffix, to which the caller should rename a WAL whose database
-// file is missing.
+// AsidePath chooses a new name for a WAL whose database file is missing. The caller appends "-wal" to the
+// result.
 //
-// The WAL may belong to a database file that was renamed to PATH.replaced-TIME, because a process that still
-// has that file open creates its WAL at PATH-wal. AsidePath therefore returns the path of the newest such file.
-// If there is none, or it already has a -wal or -shm, AsidePath returns an unused path.
+// Suppose that lsnode renamed app.db to app.db.replaced-TIME while a process had it open. That process still
+// creates its WAL as app.db-wal. To reunite the two files, AsidePath returns the path of the most recently
+// renamed database. If there is none, or it already has a -wal or -shm file, AsidePath returns an unused path.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
@@ -541,10 +553,10 @@ func (d *Database) renameAside(aside string) error {
 }
 
 // Unfence makes the database writable. If the file was read-only until now, Unfence returns true and the
-// location in the WAL where the applied transactions end.
+// location in the WAL after which application commits will appear.
 //
-// Before it makes a read-only file writable, Unfence takes the write lock and asks the valid callback whether
-// this node may still act as primary. If not, for example because the lease has expired, it returns
+// Just before it allows writes to a read-only file, Unfence runs the callback under the write lock. The
+// callback reports whether this node may still act as primary. If the callback returns false, Unfence returns
 // [ErrDeposed].
 func (d *Database) Unfence(ctx context.Context, valid func() bool) (place walstream.Place, lifted bool, err error) {
 	if err := d.Guard.Opening(guard.Database{Name: d.Name, Path: d.Path}); err != nil {

@@ -108,8 +108,8 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	return next, nil
 }
 
-// prefetch evicts the next chunks, starting at page first, from the kernel's page cache and asks the kernel
-// to read them again. Verification must see what is on disk, not a cached copy.
+// prefetch makes the kernel reread the pages that are about to be verified, so that verification sees the disk
+// and not a cached copy. It evicts those pages from the page cache and then requests readahead for them.
 func (d *Database) prefetch(first, size uint32, e *Report) error {
 	part := uint64(max(ExamineBytes/size, 1))
 	e.PrefetchedTo = max(e.PrefetchedTo, uint64(first))

@@ -15,8 +15,11 @@ import (
 var ErrPromised = errors.New("a higher epoch was promised")
 
 // Gate stops transactions from an old primary during an election. Once a node has reported its positions to a
-// candidate, it must not log or apply anything sent in an epoch lower than the candidate's. The sender's
-// epoch counts, not the transaction's, so a primary of epoch 5 may send transactions from earlier epochs.
+// candidate, it must not log or apply anything from a primary with a lower epoch.
+//
+// Gate checks the epoch of the sending primary. For example, the primary of epoch 5 may still send transactions
+// that were committed in epoch 3.
+//
 // Gate is safe for concurrent use.
 type Gate struct {
 	order sync.RWMutex // read-locked while a transaction is being logged and applied
@@ -37,12 +40,15 @@ func (g *Gate) Promise(epoch walstream.Epoch) {
 		g.raised.Notify()
 	}
 	g.mu.Unlock()
-	g.order.Lock() // wait for the operations that Enter has already admitted
+	// Wait for transactions that are already being logged or applied. Each of them holds a read lock on this
+	// mutex.
+	g.order.Lock()
 	defer g.order.Unlock()
 }
 
-// Enter admits an operation that logs or applies transactions on behalf of epoch. The caller must call
-// release when done. Enter returns [ErrPromised] if a higher epoch was promised.
+// Enter requests permission to log or apply transactions sent by the primary of the given epoch. It returns
+// [ErrPromised] if that primary is outdated, meaning that [Gate.Promise] was called with a higher epoch. On
+// success, the caller must call release when done.
 func (g *Gate) Enter(epoch walstream.Epoch) (release func(), err error) {
 	g.order.RLock()
 	g.mu.Lock()

@@ -33,24 +33,24 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord describes a switchover (a planned change of primary) away from this node. It stores the
-// position of this node's last commit, and the period during which this node accepted writes. Another node has
-// received every commit made here in that period.
+// handoverRecord remembers a switchover in which this node passed all of its commits to another node. It lets
+// this node confirm to an application that a commit is safe, even after stepping down as primary. It holds the
+// position of the last commit and the period in which this node accepted writes.
 type handoverRecord struct {
 	end walstream.Position
 	// since is the [Clock] time at which this node, as primary, began to accept writes.
 	since int64
-	// until is the [Clock] time just before the switchover made the database read-only. It is 0 if another
-	// program had removed or replaced the database's files, because commits to the new files were not
-	// replicated.
+	// until is the [Clock] time just before the switchover made the database read-only. Commits that started
+	// later are not known to be replicated. If another program had removed or replaced the database's files, no
+	// commit can be confirmed, and until is 0.
 	until int64
 }
 
-// IntactAt checks that the open files are still at the database's path, and returns the [Clock] time of the
-// check. It returns 0 if the database is closed or its files were removed or replaced.
+// IntactAt returns the current [Clock] time if the open database files are still at their paths. It returns 0
+// if they were removed or replaced, or if the database is closed.
 //
-// A switchover uses that time to record up to when all local commits reached the next primary. Commits to a
-// file that has replaced the open one are not replicated.
+// A switchover needs this check before it declares all earlier commits replicated. If the files were replaced,
+// applications may have committed to new files that lsnode does not read.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -58,21 +58,24 @@ func (d *Database) IntactAt() int64 {
 	if d.opened == nil {
 		return 0
 	}
-	if replaced, _ := d.File.Replaced(); replaced { // Replaced also returns true if it fails, so the error can be ignored.
+	// If the check fails with an error, it reports the files as replaced. That is the safe assumption, so the
+	// error needs no separate handling.
+	if replaced, _ := d.File.Replaced(); replaced {
 		return 0
 	}
 	return now
 }
 
-// RecordHandover records that a switchover has delivered all of this node's commits to another node. The
-// argument is the [Clock] time up to which that holds. The caller obtains it from [Database.IntactAt] while
-// holding the database's write lock.
+// RecordHandover records that a switchover has delivered to another node every commit made here before the
+// given [Clock] time. The caller obtains that time from [Database.IntactAt] while holding the database's write
+// lock.
 func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince reports whether a commit that started here at the given [Clock] time is known to have reached
-// another node in the last switchover. If so, it also returns the database's position at that switchover.
+// HandedSince reports whether this node's last switchover is known to have delivered a local commit to another
+// node. The caller identifies the commit by its start time, read from [Clock]. If the commit was delivered,
+// HandedSince also returns the database's position at the switchover.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
@@ -85,9 +88,9 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// ErrRevoked is not a failure: the read-only flag could not be written, but invalidating the wal-index
-		// has locked writers out. The guard (the watchdog process) still lists the database as writable until
-		// Fence has made it durably read-only.
+		// ErrRevoked counts as success: the file could not be marked read-only, but invalidating the wal-index
+		// has locked writers out. That lockout is not durable, so return without telling the watchdog process
+		// to stop watching the database.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {
@@ -98,10 +101,11 @@ func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) erro
 	return d.Guard.Closed(d.Name)
 }
 
-// UnfenceHeld makes the database writable again after a canceled switchover. It works whether
-// [Database.FenceHeld] succeeded, failed (for example on a full disk) or was never called. Before it undoes
-// FenceHeld, it asks the valid callback whether this node may still act as primary, and returns [ErrDeposed] if
-// not.
+// UnfenceHeld makes the database writable again after a canceled switchover. It is safe to call even if the
+// switchover never made the database read-only, or failed while doing so.
+//
+// Before it makes a read-only database writable, UnfenceHeld runs the callback to check that this node may
+// still act as primary. If the callback returns false, UnfenceHeld returns [ErrDeposed].
 func (d *Database) UnfenceHeld(ctx context.Context, lock *sqlitedb.WriteLock, valid func() bool) error {
 	if !d.Replica.Fenced() {
 		return lock.Release()

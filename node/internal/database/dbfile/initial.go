@@ -21,13 +21,14 @@ import (
 // Each host stores the record in the database's state directory until replication starts there or nothing is
 // left to compare.
 type Comparison struct {
-	// Bootstrap is set if the hosts began comparing their existing database files when the cluster was created.
+	// Bootstrap is set if the database has been waiting for its initial content since the cluster was created.
 	// It is false for a database that was added later.
 	Bootstrap bool `json:"bootstrap,omitempty"`
 	// Hosts is the number of hosts that must have joined the cluster before the primary may choose which host's
 	// file becomes the database's initial content.
 	Hosts int `json:"hosts,omitempty"`
-	// Several is set once more than one host has reported a file that contains rows.
+	// Several is set once the primary learns that more than one host already has data for this database. The
+	// primary must then compare the hosts' files to choose the initial content.
 	Several bool `json:"several,omitempty"`
 }
 
@@ -46,7 +47,8 @@ const comparisonVersion = 1
 type InitialFile struct {
 	Size     int64     `json:"size"`
 	Modified time.Time `json:"modified"`
-	// Checksum is the checksum that the database would have if replication started from this file.
+	// Checksum covers all pages of the host's existing database file. It is computed as if the file were
+	// already in WAL mode, so that it can be compared with the checksums of a replicated database.
 	Checksum uint64 `json:"checksum"`
 }
 
@@ -68,9 +70,10 @@ func (d *Database) readComparison() (r comparisonRecord, err error) {
 	return r, err
 }
 
-// updateComparisonLocked durably applies a change to comparison.json, which tracks the choice of the host whose
-// file a new database starts from. It creates the file if necessary. It does nothing if the database already
-// has a log. The caller holds the d.content mutex.
+// updateComparisonLocked durably changes comparison.json, creating it if necessary. Before replication of a
+// database starts, the cluster must pick one host's copy as the initial content, and comparison.json tracks
+// that decision. Once the database has a transaction log, updateComparisonLocked does nothing. The caller holds
+// the d.content mutex.
 func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil
@@ -90,8 +93,9 @@ func (d *Database) updateComparisonLocked(change func(*comparisonRecord)) error 
 	return durable.WriteJSON(d.comparisonPath(), r, 0o600)
 }
 
-// Comparison returns the stored state of the cluster's choice of the host whose existing file this database
-// starts from. It returns nil if no such choice is pending.
+// Comparison returns the cluster's progress in choosing this database's initial content, as stored on this
+// host. Several hosts may already have a copy of a new database, and the cluster must pick one. Comparison
+// returns nil if no choice is pending.
 func (d *Database) Comparison() (*Comparison, error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return nil, nil
@@ -103,25 +107,26 @@ func (d *Database) Comparison() (*Comparison, error) {
 	return &r.Comparison, nil
 }
 
-// RecordComparison durably records that the cluster is still choosing the host whose existing file this
-// database starts from. It does nothing if the database already has a log, which means that replication has
-// started.
+// RecordComparison durably records that the cluster has yet to pick one host's copy of this database as the
+// initial content. It does nothing if replication of the database has already started on this node.
 func (d *Database) RecordComparison(c Comparison) error {
 	defer d.LockContent()()
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
-// EndComparison records that this host's database file is no longer being compared with those of other hosts.
-// It removes comparison.json and releases the file's write lock.
+// EndComparison cleans up when the cluster no longer needs to choose among the hosts' existing copies of a new
+// database. It deletes the stored state of that choice, and releases the write lock that kept this host's copy
+// unchanged.
 func (d *Database) EndComparison() error {
 	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
 }
 
-// FreezeInitial prepares this host's existing database file for comparison with those of other hosts. It takes
-// the file's write lock, records the comparison, and returns the file's size, modification time and checksum.
-// The file is not read again while it stays locked and unchanged.
+// FreezeInitial takes the write lock of a database file that is not replicated yet, and returns the file's
+// size, modification time and checksum. The primary compares these values across hosts to choose the database's
+// initial content. FreezeInitial also stores the checksum on disk. Repeated calls do not reread a file that is
+// still locked and unchanged.
 //
-// Opening the database releases the lock, as do [Database.Thaw] and [Database.EndComparison].
+// The lock is held until [Database.Thaw], [Database.EndComparison] or [Database.Open] is called.
 func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -178,11 +183,12 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison handles this host's own file after the primary has chosen another host's file as a
-// database's initial content. If the local file matches a current or earlier state of the cluster's database,
-// it becomes the replica. Otherwise it is renamed, unless it has changed since the hosts compared their files.
+// ResolveComparison deals with this host's copy of a new database, after the primary has chosen another host's
+// copy as the initial content.
 //
-// A file that took no part in that comparison is left alone.
+// If the local copy matches a current or earlier state of the cluster's database, it becomes the replica. A
+// copy that does not match is renamed to make room for the replica. It is renamed only if the primary
+// considered it during the choice and it has not changed since.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -200,12 +206,13 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 	return durable.Remove(d.comparisonPath())
 }
 
-// recogniseOrdinary checks whether an existing, writable database file has content that the cluster's database
-// once had. If so, it starts this node's log at the position of that content, which makes the file a replica.
-// It returns the file's checksum and keeps the file's write lock.
+// recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. That is possible
+// if the file's checksum matches a current or past position of the cluster's database. The node's transaction
+// log then starts at that position. recogniseOrdinary reports whether the file matched, returns its checksum,
+// and keeps its write lock.
 //
-// An application may still manage to write before the file becomes read-only. [Database.Settle] compares the
-// file with the log again and quarantines such a write.
+// An application may still manage to write before the file becomes read-only. [Database.Settle] later detects
+// such a write and saves it in the quarantine directory.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {

@@ -27,8 +27,9 @@ func (d *Database) rollForward(ctx context.Context, s *observation) (repair bool
 		if d.Replica.Applied() != s.matched {
 			d.Replica.Settle(s.matched)
 		}
-		// If the page checksums still do not match the end of the log, they were lost or a repair was
-		// interrupted. Rebuild them from the file.
+		// Apply the remaining transactions from the log. The stored page checksums should then match the last
+		// logged commit. If they do not, for example after an interrupted repair, recompute them from the
+		// database file.
 		if err = d.applyRest(ctx, s.last); err == nil && d.tableAt(s.last) == nil {
 			if err = d.Rescan(ctx); err == nil && d.tableAt(s.last) == nil {
 				err = apply.ErrChecksum
@@ -54,8 +55,8 @@ func logUnusable(err error) bool {
 	}, func(why error) bool { return errors.Is(err, why) })
 }
 
-// applyRest applies everything logged after the file's position as one transaction, so that no reader sees
-// an older or mixed state.
+// applyRest applies the logged transactions that the replica does not have yet. It merges them into one
+// transaction, so that readers go straight to the newest state and see no intermediate one.
 func (d *Database) applyRest(ctx context.Context, last walstream.Position) error {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -137,9 +138,10 @@ func (d *Database) InLog(pages []uint32) bool {
 	return found == len(pages)
 }
 
-// diffFromLog returns, as one transaction, the logged pages that bring the file to the end of the log. It
-// returns [ErrNotInLog] if they would not produce the expected checksum. As a side effect, it rebuilds the
-// checksum table from the file.
+// diffFromLog builds one transaction that updates the database file to the newest logged commit. The
+// transaction holds the pages from the transaction log that differ from the file's. diffFromLog returns
+// [ErrNotInLog] if the log lacks pages that are needed. As a side effect, it recomputes the stored page
+// checksums from the file.
 func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {

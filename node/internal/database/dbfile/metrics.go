@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// RecentlyActive reports whether the database's log has changed within the last [ActivityWindow]. A change is
-// dated by the call that first notices it. Only the node's housekeeping goroutine may call RecentlyActive.
+// RecentlyActive reports whether the database's transaction log has changed within the last [ActivityWindow].
+// It detects changes by polling, so the window starts at the first call after a change. Only the node's
+// housekeeping goroutine may call RecentlyActive.
 func (d *Database) RecentlyActive() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
 		d.lastPolled, d.lastActive = pos, time.Now()
@@ -20,8 +21,8 @@ func (d *Database) RecentlyActive() bool {
 	return time.Since(d.lastActive) < ActivityWindow
 }
 
-// ActivityWindow is how long a database counts as active after a commit. Its statistics are refreshed more
-// often during that time, because its WAL may still be checkpointed.
+// ActivityWindow is how long a database counts as active after a commit. The statistics of an active database
+// are refreshed more often, because a checkpoint may follow the commit and change them.
 const ActivityWindow = 15 * time.Second
 
 // RefreshStats updates the metrics, and the WAL size shown in the status. It does nothing if another goroutine
@@ -41,8 +42,9 @@ func (d *Database) RefreshStats() {
 	}
 }
 
-// reportedStats holds the capture and replica statistics that were already added to the metrics. The
-// statistics of each new capture or replica start at zero.
+// reportedStats holds the counter values that were last exported as metrics, so that each update adds only the
+// increase. The counters belong to the primary's WAL reader and to the replica, and restart from zero when
+// those are recreated.
 type reportedStats struct {
 	capture capture.Stats
 	replica apply.Stats

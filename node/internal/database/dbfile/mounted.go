@@ -23,7 +23,8 @@ func mountedAlone(path string) bool {
 	return file.Mnt_id != dir.Mnt_id
 }
 
-// warnMounted logs a warning if the database file is mounted without its directory.
+// warnMounted logs a warning if the database file itself is a bind mount, as with "docker run -v
+// ./app.db:/data/app.db". Applications outside the container then use a different WAL, which lsnode cannot see.
 func (d *Database) warnMounted() {
 	if mountedAlone(d.Path) {
 		d.Logger.Warn("only the database file is mounted, not its directory; commits from outside this container go to a -wal "+

@@ -16,12 +16,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// samplePages is the approximate number of pages to spot-check when a file probably still has the expected
-// content.
+// samplePages is roughly how many pages to verify against their stored checksums in a spot check. A spot check
+// avoids reading a whole database file that is probably intact.
 const samplePages = 16
 
-// observation is the result of inspecting a database file: the facts for [reconcile.Decide], plus the
-// details needed to perform the chosen step.
+// observation describes how a database file relates to this node's transaction log. [reconcile.Decide] uses the
+// embedded Observation to choose an action, such as repairing the file. The other fields are needed to carry
+// out that action.
 type observation struct {
 	reconcile.Observation
 	// The last field is the end of this node's log. The cut field is the newest logged position that is also in
@@ -32,25 +33,22 @@ type observation struct {
 	commits int
 	exact   bool               // Set if the commits field is an exact count, not an estimate.
 	matched walstream.Position // log position that the file's content matches; zero if none was found
-	// abandoned is set if lsnode has already given up the file's content and marked it for repair (see
-	// [apply.Replica.Forget]). That content need not be quarantined.
+	// abandoned is set if lsnode has already marked the file to be overwritten by a repair. Nothing in such a
+	// file needs to be saved first.
 	abandoned bool
 }
 
-// observe inspects the database file and returns the facts that [reconcile.Decide] needs. Reading a large file
-// is expensive, so it works from cheap checks to costly ones and stops as soon as the next step is determined:
+// observe finds out how the database file relates to the transaction log, so that [reconcile.Decide] can choose
+// what to do with the file. Reading a large file is expensive, so observe starts with cheap checks and stops as
+// soon as it knows enough:
 //
-//  1. The path. Is there no database yet, was the file replaced since it was opened, or is another program
-//     still writing it?
-//  2. This node's stored metadata about the file, and the read-only flag in the database header (observeFile).
-//     A writable file is not inspected further, because it could change during the inspection.
-//  3. The content. observeWritten handles files that applications could write to earlier, and observeReplica
-//     all others. Both avoid a full scan (compareWithLog) if the WAL, the metadata and a sample of pages
-//     suffice.
+//  1. The path. Is the file missing, was it replaced, or is another program still writing it?
+//  2. This node's metadata about the file, and the read-only flag in the database header. Inspection ends here
+//     for a writable file, which could change at any moment.
+//  3. The content. The whole file is read only if the WAL, the metadata and a sample of pages are inconclusive.
 //
 // observe has side effects. It opens the database and takes the write lock of a read-only file. It may also
-// remove an unusable wal-index (resetUnusable) or rename a file that is not this cluster's replica
-// (openReplica).
+// remove an unusable wal-index, or rename a file that is not this cluster's replica.
 func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation, err error) {
 	s = observation{last: d.TXLog.Last(d.Name), cut: d.LastOnTimeline(q.line), exact: true}
 	s.Quiescent, s.Readable, s.Promoting, s.DivergedTail = true, true, q.alone != nil, s.cut != s.last
@@ -95,12 +93,11 @@ func (d *Database) matchesRecord() bool {
 	return err == nil && r.Mine
 }
 
-// observeFile fills in s from this node's stored metadata about the open file and from the read-only flag in
-// the database header. If the file is read-only, observeFile also inspects its content.
+// observeFile fills in s with this node's metadata about the open database file, and with whether the file is
+// read-only. For a read-only file, it goes on to inspect the content.
 //
-// A replica counts as read-only only if the flag is also set in the main file, not just in the WAL. If another
-// file was copied over the replica, the old WAL still supplies a flagged header, and only the main file reveals
-// the change.
+// For a replica, observeFile checks the read-only flag both through the WAL and directly in the main file. If a
+// writable database was copied over the replica, the old WAL would make it appear read-only.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
@@ -119,7 +116,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		err = d.fenceWithin(ctx, q.limit)
 	}
 	switch {
-	case !s.Fenced || err != nil: // Inspect the content only once writers are locked out.
+	// Skip inspecting the content if applications can still write to the file.
+	case !s.Fenced || err != nil:
 		return err
 	case s.MaybeDirty:
 		return d.observeWritten(ctx, q, s, record)
@@ -127,15 +125,15 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 	return d.observeReplica(ctx, s)
 }
 
-// observeWritten inspects a file that is read-only now but that applications could write to earlier, typically
-// that of a former primary. It looks for commits that the log lacks.
+// observeWritten looks for commits that are in the database but missing from the transaction log. It is for a
+// file that used to be writable and is read-only now, typically on a former primary.
 //
-// A full scan can usually be avoided if two checks pass. The WAL must be the one from which the last logged
-// commit was captured, and a sample of the main file's pages must match their stored checksums. Any later
-// commits in that WAL are then genuine, and observeWritten just counts them.
+// Usually the database still has the WAL that the last logged commit came from, and a sample of its pages is
+// intact. It is then enough to count the later commits in that WAL.
 //
-// Otherwise it compares the whole file with the log. If the file matches no logged position and has a different
-// WAL, observeUnproven looks for weaker evidence.
+// In other cases, observeWritten computes the checksum of the whole file and looks it up in the log. If there
+// is no match and the WAL is a different one, the file may be an unrelated database. observeUnproven then
+// investigates further.
 func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -161,8 +159,9 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				// The file matches the end of the log. Any later commits in the WAL are lsnode's own changes to
-				// the read-only flag in the database header.
+				// No application has committed since the last commit in lsnode's transaction log, and the
+				// checked pages are intact. So the file matches that commit, apart from the read-only flag that
+				// lsnode sets in the header.
 				s.Content = reconcile.AtLogEnd
 				return err
 			}
@@ -174,16 +173,16 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven handles a file whose WAL is not the one from which the last logged commit was captured. It
-// gathers evidence that the file is nevertheless the logged database plus newer commits. Such a file results if
-// an application writes while lsnode is stopped and then removes the WAL on exit.
+// observeUnproven gathers evidence that a changed file is still the replicated database, just with newer
+// commits. The WAL normally proves this, but it may be gone. For example, an application may write while lsnode
+// is stopped, and delete the WAL when it exits.
 //
-// The main requirement is that the file once contained every logged commit. A clean shutdown at the end of the
-// log proves that. So does a last commit that was captured from this inode during the current boot, because no
-// power loss can have undone it.
+// First, the file must once have contained every commit in the transaction log. This is certain if lsnode shut
+// down cleanly with the file up to date. It is also certain if the last logged commit was made in this same
+// file since the host booted, because no power loss can have undone it.
 //
-// Only a node that is about to become primary gathers further evidence, such as the counters in the database
-// header. It stops once the outcome is determined.
+// A node that is about to become primary then makes further checks, such as whether the counters in the
+// database header are plausible.
 func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
@@ -203,13 +202,11 @@ func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *obs
 	return err
 }
 
-// observeReplica inspects a read-only file that only lsnode should have written to, although another program
-// may have bypassed SQLite.
+// observeReplica determines which position a read-only replica is at.
 //
-// The effort depends on how far the position that this node recorded for the file can be trusted
-// ([apply.Replica.Doubt]). observeReplica accepts that position, checks a sample of pages, or scans the whole
-// file. If the position is the end of the log, a write by another program or a mismatch in the sample forces
-// the scan.
+// The node has recorded a position for the file, but a power loss or another program may have changed the file
+// since. Depending on that risk, observeReplica trusts the recorded position, verifies a sample of pages, or
+// reads the whole file.
 func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	at := d.Replica.Applied()
 	switch {
@@ -252,11 +249,12 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog computes the checksum of the whole file, looks it up in the log, and stores the result in s. A
-// file that matches no logged position counts as having one commit that the log lacks.
+// compareWithLog computes the checksum of the whole database file, searches the transaction log for a position
+// with that checksum, and stores the result in s. If there is no match, the file has changes that were never
+// logged. They cannot be counted, so compareWithLog estimates one commit.
 //
-// Set the known argument if the stored page checksums are up to date. compareWithLog then also detects damage
-// to individual pages.
+// If the caller indicates that the stored page checksums are up to date, compareWithLog also detects damage to
+// individual pages.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -335,10 +333,10 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// maxSchemaChanges exceeds the number of schema changes that an application could make while lsnode is stopped.
-// SQLite counts schema changes in the schema cookie, and a new primary adds a large random amount to it after a
-// failover ([sqlitefile.RenewSchema]). If a file's cookie exceeds the last logged value by this much, the file
-// presumably comes from another primary or cluster.
+// maxSchemaChanges limits how far SQLite's schema cookie can plausibly grow while lsnode is stopped.
+// Applications add only one per schema change, but a failover adds a large random amount (see
+// [sqlitefile.RenewSchema]). A file whose cookie has grown by this much presumably comes from another primary
+// or cluster.
 const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the change counter and schema cookie in the file's header could have
@@ -383,8 +381,8 @@ func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// LastOnTimelineOf returns the newest position in the named database's log that is also in the cluster's
-// history, which the line argument describes. It ignores positions after the given one.
+// LastOnTimelineOf returns the newest position in the named database's transaction log that no failover has
+// discarded. It searches backward from the given position, and returns zero if it finds none.
 func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})

@@ -34,10 +34,10 @@ func (d *Database) checkPath() error {
 // replacedFenceTimeout limits the wait for a write transaction on a file that was replaced.
 const replacedFenceTimeout = 2 * time.Second
 
-// FenceReplaced makes the open database file read-only after another program has removed or replaced it. If the
-// file has commits that other nodes may lack, FenceReplaced also copies it into the quarantine directory. Those
-// commits could otherwise be lost: an unlinked file disappears once it is closed, and the transaction log is
-// not a complete database.
+// FenceReplaced handles a database file that another program has removed or replaced while this node had it
+// open. It makes the old file read-only. If the old file has commits that other nodes may lack, FenceReplaced
+// also saves a copy in the quarantine directory. This is the last chance to do so, because an unlinked file
+// disappears once it is closed.
 //
 // It does nothing if the database has no transaction log. A failure causes only a warning. Afterwards, the
 // caller must not use the database except to close it.
@@ -47,13 +47,13 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	// Lock writers out even if the old file is a read-only replica. A process that opened the new file at the
-	// same path may have picked up the old file's WAL. It could keep writing to that WAL even after the WAL is
-	// unlinked.
+	// Another program has put a new database file at this path, while this node still has the old one open.
+	// Block writes through the old files, even on a read-only replica. A process that opened the new file may
+	// have picked up the old WAL, and could keep writing to that WAL after it is unlinked.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	// If the read-only flag could not be written to the database header, typically because the disk is full,
-	// only the write lock blocks writers. Closing the file releases that lock. Invalidate the wal-index, so
-	// that writers stay locked out afterwards.
+	// If the file could not be marked read-only, typically because the disk is full, only this node's write
+	// lock blocks writers. That lock ends when the file is closed. So also give the wal-index an invalid
+	// version number, which makes SQLite refuse new transactions.
 	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
@@ -65,8 +65,9 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	}
 }
 
-// quarantineOpenFiles copies the open database into quarantine if it may have commits that no other node has.
-// The caller has locked out all writers and is about to close the database.
+// quarantineOpenFiles saves a copy of the open database if it may have commits that no other node has. The copy
+// goes to the quarantine directory, where an operator can recover those commits. The caller has locked out all
+// writers and is about to close the database.
 func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	record := d.Replica.Record()
 	if !record.Open {
@@ -77,13 +78,13 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
-		// It is unknown whether the file has commits that the log lacks. Assume one, so that the code below
-		// saves the file in quarantine.
+		// The file could not be checked for commits that are missing from the transaction log. To be safe,
+		// assume that it has such a commit, so that a copy of the file is saved below.
 		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// If this node is the only voter, no failover can discard the commits in its log. In that case, quarantine
-	// the file only if it has commits beyond the end of the log.
+	// A copy of the database is saved below if it has commits that could be lost. On the cluster's only voter,
+	// no failover can discard commits from the transaction log, so treat all logged commits as safe.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -98,8 +99,9 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the newest log position, up to the given one, that is known to be on a quorum or was
-// handed to another node in a switchover. If the log has no such position, it returns the start of the log.
+// replicatedUpTo returns the position up to which the transaction log is known to be safely replicated. A
+// commit is safe if a quorum has it, or if a switchover delivered it to another node. The result never exceeds
+// the given position. If no commit is known to be safe, the result is the start of the log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -140,8 +142,9 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	// Another program may still be copying a new file to the database's path. Wait for it to finish before
-	// calling Close, because Close lets applications access that file again.
+	// Another program may still be copying a new file to the database's path. This node may be keeping
+	// applications out of that file, but only until it closes the database. So wait for the copy to finish
+	// before closing.
 	waitErr := d.AwaitReplacement(ctx)
 	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
 	// as an intact replica when it is next opened.
@@ -151,11 +154,12 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	return waitErr
 }
 
-// CheckTampering returns an error if the replica was replaced or overwritten. The caller must then call
-// [Database.Settle] again.
+// CheckTampering returns an error if another program has replaced or overwritten the replica. The caller must
+// then restore the replica with [Database.Settle].
 //
-// If another program has written to a large file, CheckTampering checks only a sample of its pages. If that
-// sample is intact, it returns true, and the caller should verify the whole file.
+// When it notices a write by another program, CheckTampering verifies a limited number of pages. The boolean
+// result is true if those pages are intact but others remain unchecked. The caller should then verify the whole
+// file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -188,7 +192,8 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	// Check for rows again, because a writer may have inserted some just before the file became read-only.
+	// The file may be overwritten with the replica only if it holds no data. Check again, because an
+	// application may have inserted rows just before the file became read-only.
 	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)
@@ -223,9 +228,11 @@ func (d *Database) Missing() bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
-// Unadopted reports whether the file has rows but is not replicated yet, that is, the database has no log. A
-// file is assumed to have rows if an application has locked it exclusively, or if this node has locked it for
-// comparison with other hosts' files.
+// Unadopted reports whether the database file contains rows but has never been replicated on this node.
+//
+// It also returns true for two kinds of locked file, without reading them. A file that an application has
+// locked exclusively must not be mistaken for an empty one. A file that this node has locked for comparison
+// with other hosts' copies was already found to have rows.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()

@@ -34,10 +34,12 @@ type Progress struct {
 	committed        walstream.Position
 	committedChanged notify.Notifier    // notified when the committed position advances
 	tip              walstream.Position // newest known position of the primary
-	// mark is a position of the primary that is used to measure lag. The replica was behind it when the primary
-	// reported it. Once the replica gets there, it counts as up to date as of the time of that report.
+	// mark is a position that the replica must catch up to, and is used to measure lag. For example, suppose
+	// that the primary reports this position at 12:00. When the replica reaches it, the replica is known to
+	// have every commit made before 12:00.
 	mark walstream.Position
-	// markAt is when the primary reported the position that is stored in the mark field.
+	// markAt is when the primary reported the position that the replica is catching up to. Once the replica
+	// reaches that position, its lag is measured from this time.
 	markAt time.Time
 	// Current is the latest time as of which this replica is known to be up to date: it has every commit that
 	// the primary had then. Lag is measured from this time.
@@ -48,10 +50,10 @@ type Progress struct {
 	// copied is the progress of the running download, repair or restore of the replica, or zero if unknown.
 	copied   api.Progress
 	advanced notify.Notifier // notified when the position that local readers see changes
-	// aheadOf is the last archived commit, as of the last time that the archive was seen to be behind this
-	// database.
+	// aheadOf is the last archived TXID seen while commits were waiting to be archived. It is used to detect
+	// that the archive has stopped advancing.
 	aheadOf walstream.TXID
-	// aheadSince is when the archive was first seen to be behind this database and at its current last commit.
+	// aheadSince is when this node first saw commits waiting to be archived after the archive last advanced.
 	aheadSince time.Time
 }
 
@@ -62,8 +64,11 @@ func NewProgress() *Progress {
 // ErrNotCreated indicates that no application has created the database yet.
 var ErrNotCreated = errors.New("no application has created the database yet")
 
-// SetState sets the database's state and the error shown in its status; nil clears the error. If err is
-// [ErrNotCreated] or an [Undecided], the error determines the state instead.
+// SetState sets the database's state and the error shown in its status. A nil error clears the previous one.
+//
+// Two errors override the given state. [ErrNotCreated] sets the state to "unmade". An error of type [Undecided]
+// means that the cluster has not chosen the database's initial content. It sets the state to "fenced", or to
+// "refused" if the hosts' copies conflict.
 func (p *Progress) SetState(state api.State, err error) {
 	if errors.Is(err, ErrNotCreated) {
 		state = api.StateUnmade
@@ -94,8 +99,8 @@ func (p *Progress) NotCreated() bool {
 	return p.state == api.StateUnmade
 }
 
-// Checkpointed records the result of the replica's last checkpoint. A failure appears in the status but
-// does not change the state.
+// Checkpointed records the error from the replica's last checkpoint, or clears it if err is nil. The error is
+// only for display in status output: a replica that is "streaming", for example, stays in that state.
 func (p *Progress) Checkpointed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -113,8 +118,8 @@ func (p *Progress) Expect(pos walstream.Position) {
 	p.applying = pos
 }
 
-// MaxVisible returns the position that local readers see, or that of a newer transaction that is being applied.
-// Readers may already have seen that transaction.
+// MaxVisible returns the newest position that local readers may have seen. It includes a transaction that is
+// still being applied, because readers can see that transaction before it is recorded as visible.
 func (p *Progress) MaxVisible() walstream.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -154,9 +159,9 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// Lag is measured against a remembered position of the primary (p.mark). Replace that position only after
-	// the replica has reached it. Otherwise a replica that is always slightly behind would never reach it, and
-	// its reported lag would grow forever.
+	// The replica is behind. To measure its lag, remember the primary's position as a target for the replica to
+	// reach. Set a new target only after the replica has reached the old one. With a constantly moving target,
+	// a replica that is always slightly behind would report ever-growing lag.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -228,9 +233,9 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns how long the archive has been stuck behind this database. While the database has
-// unarchived commits, callers pass the last archived TXID. The result is the time since the first call with
-// that TXID, so it returns to zero when the archive advances.
+// AheadOfFor returns how long archiving of this database has been stalled. Call it with the last archived TXID
+// while commits are waiting to be archived. The timer restarts whenever that TXID differs from the one in the
+// previous call.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()

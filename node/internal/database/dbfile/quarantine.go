@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// quarantineSnapshot copies the current database into quarantine, together with what is known about its
-// commits after the given position.
+// quarantineSnapshot saves a copy of the database in the quarantine directory, so that an operator can recover
+// commits that the cluster lacks. Those are the commits after the given position. Their number and timestamps
+// are saved with the copy.
 func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Position, s *observation) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -31,9 +32,9 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// It is not known yet how many of the file's logged commits the cluster lacks, so report only a lower
-	// bound. Count the commits that were never logged. If there are none, count one logged commit, so that the
-	// quarantine entry does not report zero.
+	// The cluster may already have some of the commits in this node's transaction log, so the number of lost
+	// commits is unknown. Report a low estimate: the number of commits that never reached the log, but at least
+	// one.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -45,8 +46,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	// The commits are already in quarantine, so a failure to also save the database's state before them is not
-	// fatal. That state only helps an operator to tell those commits apart from the cluster's later changes.
+	// The lost commits are already saved, so this error is not fatal. All that is missing is the old content of
+	// the changed pages, which helps an operator see what the lost commits changed.
 	if err != nil {
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
@@ -68,9 +69,9 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application commits in the log between two positions, and reports whether the count is
-// exact. It excludes the transactions that lsnode itself creates in [Database.RenewSchema], which have no WAL
-// location.
+// countLost counts the application commits in the transaction log between two positions, and reports whether
+// the count is exact. It leaves out the transactions that lsnode creates itself to force a schema reload. They
+// are recognizable because they record no location in the WAL.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
 	count, exact = walstream.CommitsBetween(from, last), true
 	if count == 0 {
@@ -78,7 +79,8 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	}
 	for txn, err := range d.TXLog.Since(d.Name, from) {
 		if err != nil {
-			return count, false // the count may be too high or too low
+			// The rest of the log is unreadable, so return the number of commits as an estimate.
+			return count, false
 		}
 		exact = exact && !txn.Uncounted
 		if txn.Kind == walstream.KindPages && txn.Place == (walstream.Place{}) {
@@ -88,8 +90,9 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	return count, exact
 }
 
-// setEntryTimes fills in the timestamps of a quarantine entry, as far as they are known. They describe the
-// commits that follow the given position.
+// setEntryTimes records when a set of lost commits was made, as far as that is known. The lost commits are
+// those after the given position. The times go into the metadata that is saved with those commits in the
+// quarantine directory.
 func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {

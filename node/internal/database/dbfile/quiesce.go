@@ -35,8 +35,9 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-// pollPath polls until the callback returns true or ctx is done. If [Database.holdPath] has started to protect
-// the database's path, each poll also locks writers out of any new file at that path.
+// pollPath waits until the callback returns true or ctx is done. It is used while another program is replacing
+// the database file. If this node is blocking writes at the database's path, each poll extends the block to any
+// new file that has appeared there.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

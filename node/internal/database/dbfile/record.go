@@ -14,9 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// record returns the state record, which stores the database file's log position and whether applications may
-// have written to the file. The record is for the open file or, if the database is closed, for the file at its
-// path.
+// record returns this node's metadata about the database file: the file's position, and whether applications
+// may have written to it. It also works while the database is closed.
 func (d *Database) record() (apply.Record, error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -33,9 +32,11 @@ func (d *Database) record() (apply.Record, error) {
 // Values in the "doubt" file. Earlier versions of lsnode wrote that file to note that a database might differ
 // from its transaction log.
 const (
-	doubtWasPrimary = "reigned" // applications could write to the file
-	// doubtRepairing means that the database file awaits repair. Any commits worth saving are already in
-	// quarantine.
+	// doubtWasPrimary means that this node was primary, so the database file may have application commits that
+	// are missing from the transaction log.
+	doubtWasPrimary = "reigned"
+	// doubtRepairing means that the database file is waiting to be overwritten by a repair. Any commits that
+	// the cluster lacks have already been saved elsewhere.
 	doubtRepairing = "repairing"
 )
 
@@ -86,8 +87,10 @@ func (d *Database) LacksReplica() bool {
 }
 
 // MoveUnrepairedAside renames a replica that still awaits repair. Call it after closing a database that is no
-// longer replicated. If the broken file stayed in place and an operator copied a good database over it, the
-// node could later mistake that database for the broken replica.
+// longer replicated.
+//
+// The node remembers a broken replica by its inode. If an operator copied a good database over the file, the
+// inode would stay the same. The node could then treat the good data as broken and overwrite it.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

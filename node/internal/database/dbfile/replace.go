@@ -17,24 +17,29 @@ import (
 // freezeWait limits the wait for an application's write transaction on a file that is not a replica.
 const freezeWait = 5 * time.Second
 
-// freeze acquires the write lock of a database that is not open on this node.
+// freeze takes the write lock of a database file, so that applications cannot change the file while this node
+// examines or modifies it. The node must not already have the file open. freeze waits at most freezeWait for
+// the lock.
 func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, error) {
 	ctx, cancel := context.WithTimeout(ctx, freezeWait)
 	defer cancel()
 	return sqlitedb.Freeze(ctx, path, d.Embedded)
 }
 
-// ReplaceForeign makes room for the replica: it makes the unrelated file at the replica's path read-only, and
-// then renames it like [Database.MoveAside]. An application that opened the file just before the rename could
-// otherwise keep committing to it unnoticed. Afterwards, a file that was writable becomes writable again,
-// provided that no process can have it open. The database must be closed.
+// ReplaceForeign renames an unrelated file that occupies the replica's path, as [Database.MoveAside] does. The
+// database must be closed.
+//
+// An application that has the file open could keep committing to it unnoticed after the rename. ReplaceForeign
+// therefore makes the file read-only first. It undoes that change after the rename only if it can verify that
+// no process has the file open.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err
 	}
 	f, err := d.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
-		return d.MoveAside() // SQLite cannot open the file, so it cannot be made read-only.
+		// SQLite cannot open the file, so there are no writers to block. Just rename it.
+		return d.MoveAside()
 	}
 	if err != nil {
 		return fmt.Errorf("fence the file before renaming it: %w", err)
@@ -57,9 +62,9 @@ func (d *Database) ReplaceForeign(ctx context.Context) error {
 	return nil
 }
 
-// unfenceAside makes a file writable again that was made read-only and then renamed to make room for the
-// replica. The mark argument is the original value of the header byte that makes a database read-only. It fails
-// if a process may have the file open.
+// unfenceAside restores write access to a file that was renamed to make room for the replica. The file was made
+// read-only by changing one byte of its header, and the caller passes that byte's original value. unfenceAside
+// fails if any process may have the file open.
 func (d *Database) unfenceAside(ctx context.Context, aside string, mark byte) error {
 	if d.Embedded { // The application shares this process, and closing any descriptor of the file would drop its locks.
 		return errors.New("the application in this process may have it open")
@@ -94,8 +99,8 @@ func checkUnopened(path string) error {
 		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		// Retry: between fork and exec, a child of this process has copies of its descriptors, which makes the file
-		// look open.
+		// The file may only appear to be open. If this process has just forked, the child holds copies of all
+		// inherited descriptors until it calls exec. Wait briefly and check again.
 		time.Sleep(childRetryInterval)
 	}
 }

@@ -18,17 +18,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// replacement is the state that a current or former primary uses to lock writers out of a new file at its
-// database's path.
+// replacement blocks writes to a file that another program has put in place of the database, such as a restored
+// backup. A current or former primary needs it, because commits to that file would not be replicated.
 type replacement struct {
-	// lockout keeps clients out of the file that has replaced the open database. It is nil until such a file
-	// appears. A placeholder (an empty read-only database) needs no lockout.
+	// lockout keeps SQLite clients out of a file that another program has put in place of the database. It is
+	// nil until such a file appears. It also stays nil for the empty read-only database that lsnode creates to
+	// reserve the path.
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath protects the database's path in case another program replaces the file: writers are locked out of
-// the new file until the database is closed. It has an effect only on a current or former primary whose
-// database has a log.
+// holdPath starts blocking writes to any file that another program puts in place of the open database, because
+// such writes would not be replicated. The block lasts until the database is closed. holdPath has an effect
+// only on a current or former primary, and only after replication of the database has started.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -36,9 +37,9 @@ func (d *Database) holdPath(ctx context.Context) error {
 	return d.renewHold(ctx)
 }
 
-// renewHold checks whether a new file has appeared at the open database's path, and locks writers out of that
-// file. If the path has no file, it creates an empty read-only database there. It does nothing until
-// [Database.holdPath] has started this protection.
+// renewHold blocks writes to a file that another program has put in place of the open database. If the database
+// file was only removed, renewHold creates an empty read-only database at the path. It does nothing unless
+// [Database.holdPath] has enabled it.
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -69,10 +70,12 @@ func (d *Database) renewHold(ctx context.Context) error {
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath stops locking writers out of a new file at the database's path, which [Database.holdPath]
-// started. If that file is a database and is still there, releasePath first records it as possibly modified by
-// applications, and makes it read-only. The old file must already be closed, because the new file's record
-// overwrites the old file's.
+// releasePath lets clients back into a file that another program has put in place of the database. If that file
+// is a valid database, releasePath first makes it read-only and notes on disk that applications may have
+// modified it.
+//
+// The old database file must already be closed, because the note overwrites this node's metadata about the old
+// file.
 func (d *Database) releasePath() error {
 	r := d.replacement
 	if d.replacement = nil; r == nil || r.lockout == nil {
@@ -91,8 +94,8 @@ func (d *Database) releasePath() error {
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-		// Writers are not locked out of the replacement file yet, which a later poll retries. Continue, so that at
-		// least the replaced file becomes read-only.
+		// Writes to the new file at the database's path could not be blocked. That is retried later. Continue,
+		// so that at least the old file becomes read-only.
 	} else if err != nil {
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
@@ -101,7 +104,7 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	// Ignore a fencing error other than a timeout: the caller's next step, FenceReplaced, tries again to make
-	// the file read-only.
+	// A timeout above means that an application is still writing to the old file, so the caller must keep the
+	// file open. Other errors can be ignored, because the caller's next step tries again to block writes.
 	return nil
 }

@@ -2,16 +2,18 @@ package dbfile
 
 // This file handles a database file that is still at its path, but whose WAL or wal-index is unusable. That
 // happens if the -wal or -shm file is removed, truncated or overwritten. It also happens if the database file
-// is emptied, which makes SQLite delete the WAL. The node normally blocks writes by committing a read-only flag
-// to page 1, but some connections would not see that commit now. So the node
+// is emptied, which makes SQLite delete the WAL.
+//
+// The node normally blocks writes by committing a read-only flag to page 1. Connections see that commit only if
+// they all share one intact WAL and wal-index, which is no longer the case. So the node instead
 //
 //  1. invalidates (revokes) the wal-index, which locks out existing and new connections,
 //  2. waits until no program is changing the file,
-//  3. quarantines commits that only the old WAL has,
+//  3. saves commits that only the old WAL has in the quarantine directory,
 //  4. writes the read-only flag directly to the database file, or renames the file if it is not a database,
 //  5. unlinks the wal-index, so that clients can connect again.
 //
-// The file is then compared with the log like any file that was replaced.
+// The file is then compared with the transaction log like any file that was replaced.
 
 import (
 	"context"
@@ -31,9 +33,11 @@ import (
 // clients stay locked out until the database is closed.
 type unusable struct {
 	lockout *sqlitedb.Lockout
-	emptied bool // The file was found empty, so the old WAL must not be used with whatever is copied into it next.
-	// sole is set if this node is the only voter. No failover can discard its logged commits, so recovery
-	// quarantines the file only if it has commits that the log lacks.
+	// emptied is set if the database file was truncated to zero bytes, as happens when another database is
+	// copied over it. The old WAL must then be deleted, so that SQLite does not apply it to the new content.
+	emptied bool
+	// sole is set if this node is the cluster's only voter. No failover can then discard commits from its
+	// transaction log, so those commits need not be saved elsewhere before the database is closed.
 	sole bool
 }
 
@@ -56,9 +60,8 @@ func (d *Database) lockOut(ctx context.Context) error {
 	return nil
 }
 
-// needsLockout reports whether clients must be locked out because the open database's WAL or wal-index is
-// unusable. It is false if the database file itself has left its path, or if the database is closed or has no
-// transaction log.
+// needsLockout reports whether an open, replicated database is still at its path but has an unusable WAL or
+// wal-index. Such a database cannot be made read-only in the normal way, so all clients must be locked out.
 func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
@@ -78,13 +81,16 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 	}
 	quarantineErr := d.quarantineOpenFiles(ctx)
 	if errors.Is(quarantineErr, unix.ENOSPC) {
-		return quarantineErr // The disk is full. Stay open for a retry, because only the open files have these commits.
+		// The disk is too full to save the unreplicated commits. Closing the database could lose them, so leave
+		// it open for a retry.
+		return quarantineErr
 	}
 	return d.closeUnusable(ctx, quarantineErr)
 }
 
-// closeUnusable closes a database whose clients are locked out, and ends the lockout. It logs
-// quarantineErr, the error from quarantining the database's commits, if that is not nil.
+// closeUnusable closes a database whose WAL or wal-index is unusable, and then lets clients connect again. The
+// caller has already tried to save any unreplicated commits. It passes the error from that attempt, if any, and
+// closeUnusable logs it.
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -101,9 +107,9 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable recovers a closed database whose WAL or wal-index is unusable. For example, the guard (the
-// node's watchdog process) may have invalidated the wal-index to lock writers out. If the WAL was deleted, its
-// commits cannot be quarantined, because this process has no open descriptor to read them from.
+// resetUnusable recovers a closed database whose WAL or wal-index is unusable. For example, the node's watchdog
+// process may have invalidated the wal-index to lock writers out. If the WAL was deleted, any unreplicated
+// commits in it are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -150,14 +156,12 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets clients open the database again, by unlinking the wal-index that was invalidated to lock them
-// out. First it handles the locked file, if that is still at its path:
-//   - A file that is not a database is renamed.
-//   - A WAL-mode file that this node has recorded as its own is made read-only.
-//   - Any other file is left as it is, until [Database.markDirty] has handled it.
+// endLockout lets clients open the database again, by unlinking the wal-index that was invalidated to keep them
+// out. Before that, it makes the database file read-only if the file is this node's replica. If the file is not
+// a database at all, endLockout renames it.
 //
-// The database must be closed. If the file is the node's own, the caller must already have recorded that
-// applications may have written to it.
+// The database must be closed. For a replica, the caller must already have recorded that applications may have
+// written to it.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -179,9 +183,12 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// readMark returns the byte of the database header that says whether the file is read-only, as clients see it.
-// If the byte cannot be read and the database has a log, readMark locks clients out by invalidating the
-// wal-index. An error that wraps [sqlitefile.ErrRevoked] reports that lockout.
+// readMark returns the byte of the database header that marks the file as read-only or writable. It takes the
+// WAL into account.
+//
+// If the byte is unreadable, applications might still be able to write. For a replicated database, readMark
+// then locks all clients out by invalidating the wal-index, and returns an error that wraps
+// [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {
