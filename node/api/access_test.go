@@ -34,8 +34,8 @@ func guardedServer(t *testing.T, b *fakeBackend, tokens Tokens) *Server {
 	return New(Config{Backend: b, Changes: countingBackfiller{backend: b}, Page: ok, Metrics: ok, Tokens: clusterTokens(testToken), Access: access, Events: log, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// countingBackfiller adds each backfill to the fake backend's count of state-changing calls. It serves no
-// change stream.
+// countingBackfiller is a stub for the row change API. Its Backfill method only increments the fake backend's
+// call counter, so that a test can tell whether a request got through.
 type countingBackfiller struct{ backend *fakeBackend }
 
 func (countingBackfiller) Changes(context.Context, string, string, []string, func(Change) error) error {

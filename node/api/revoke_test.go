@@ -27,7 +27,7 @@ type rotatingNode struct {
 	ctx     context.Context
 	server  *Server
 	address string
-	file    string // holds the cluster token, as in a data dir
+	file    string // path of the file that holds the current cluster token
 	token   atomic.Value
 	started chan string
 	closed  chan string // receives a description of each request that closes an SQL session
@@ -101,11 +101,13 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. A cursor request gets endless rows. Other requests depend on their baton (the
-// transaction handle of the Hrana protocol): "slow" blocks, and "rotate" rotates the token.
-//
-// With any other baton, a non-empty pipeline is recorded in n.closed. An empty pipeline leaves a transaction
-// open, whose new baton is the old one followed by "+".
+// Do is a fake SQL backend. It answers a cursor request with endless rows. For other requests, the test picks
+// the behavior through the baton, a string that identifies the client's transaction:
+//   - "slow" blocks the request.
+//   - "rotate" rotates the cluster token.
+//   - With any other baton, a request with content is assumed to close the transaction, and is reported on the
+//     n.closed channel.
+//   - An empty request leaves a transaction open. Its new baton is the old one plus "+".
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {
@@ -215,8 +217,9 @@ func TestRevocationSparesOtherTokens(t *testing.T) {
 	}
 }
 
-// Rotating the token rolls back an open SQL transaction by closing its Hrana stream. Each response gives
-// the transaction a new handle (baton), and the server must track only the newest.
+// Rotating the cluster token rolls back an SQL transaction that was opened with the old token. Each response
+// gives the transaction a new handle and invalidates the previous one. The server must therefore keep only the
+// newest handle, and use it for the rollback.
 func TestRevokedTokenRollsBackTransaction(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken}

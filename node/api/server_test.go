@@ -29,7 +29,7 @@ type fakeBackend struct {
 	// changes counts the operations requested of the backend, such as Switchover, Sync and Verify. Status
 	// queries and Wait do not count.
 	changes atomic.Int64
-	open    atomic.Int64 // returned as Synced.OpenMS
+	open    atomic.Int64 // how long the fake node claims to have been writable, in milliseconds
 }
 
 func (b *fakeBackend) Status(context.Context) Status { return b.status }

@@ -169,8 +169,8 @@ func TestBaseURLs(t *testing.T) {
 	}
 }
 
-// Without a valid token, no SQL route reaches the database. Each one returns an error, an empty body, or the
-// text "SQLite".
+// Without a valid token, no SQL route reaches the database. Each returns an error or an empty body. The
+// exception is the public version endpoint, which returns the constant text "SQLite".
 func TestSQLRoutesNeedToken(t *testing.T) {
 	n := startCanned(t, "*")
 	for _, e := range New(Config{SQL: n}).sqlRoutes() {
@@ -190,8 +190,8 @@ func TestDumpIsCompleteOrAborted(t *testing.T) {
 		dumpStart + rows + "COMMIT;\n":                200,
 		dumpStart + rows:                              0,
 		dumpStart + "ROLLBACK; -- because: COMMIT;\n": 0,
-		// Asked for a dump, a node with an older lsnode version returns ordinary query results instead. The
-		// server must report that as 503.
+		// The request may be executed by an older lsnode version, which returns ordinary query results instead
+		// of a dump. The client must then get a 503.
 		pipelineResponse(): 503,
 	} {
 		n.response = response

@@ -111,9 +111,9 @@ func (c *statementsResponse) batchField(key string) error {
 	return c.in.skip()
 }
 
-// stepResult writes the result of one successful statement to the response array. It writes nothing for a
-// statement that failed or was skipped. Such statements follow all successful ones, so the convert method adds
-// their error or null entries at the end of the array.
+// stepResult appends the result of one successful SQL statement to the JSON response. For a statement that
+// failed or was skipped, it writes nothing. Execution stops at the first failure, so the entries for those
+// statements can be added at the end.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

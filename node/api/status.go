@@ -11,8 +11,8 @@ const (
 	RolePrimary   Role = "primary"
 	RoleFollower  Role = "follower"
 	RoleCandidate Role = "candidate" // about to become primary, but not yet writable
-	// RoleFenced means that the node is read-only and follows no primary. Status also shows it for another
-	// member if that member is not alive or no primary is known.
+	// RoleFenced means that the node is read-only and follows no primary. In a node's list of the other
+	// members, it can also mean that the member is down or that no primary is known.
 	RoleFenced  Role = "fenced"
 	RoleWitness Role = "witness" // votes but stores no databases
 )
@@ -135,7 +135,7 @@ type Database struct {
 // Progress is the progress of seeding or repairing a replica.
 type Progress struct {
 	Done  int64 `json:"done"`
-	Total int64 `json:"total"` // always positive
+	Total int64 `json:"total"` // amount of work in the whole seeding or repair; always positive
 	// Unit is what is counted: "pages" of the database that were compared and
 	// received from another node, or "bytes" of the archive that were read.
 	Unit string `json:"unit"`
@@ -165,10 +165,10 @@ type Guard struct {
 	State    GuardState `json:"state"`
 	PID      int        `json:"pid"`      // 0 if no guard is running
 	Restarts int        `json:"restarts"` // number of restarts after the guard died
-	Error    string     `json:"error"`    // why the guard is not running, if State is GuardAbsent
-	// Late counts the times that the guard process made this node's databases read-only too late: another node
-	// may already have been accepting writes. The count covers the lifetime of the data directory. LateMS is
-	// the worst delay in milliseconds, and LateAt is the time of the last occurrence (RFC 3339).
+	Error    string     `json:"error"`    // why the watchdog process is not running, if State is GuardAbsent
+	// Late counts how often the node's watchdog process made the databases read-only too late, when another
+	// node may already have been accepting writes. The count survives restarts. LateMS is the worst delay in
+	// milliseconds, and LateAt is the time of the last occurrence in RFC 3339 format.
 	Late   int     `json:"late,omitempty"`
 	LateMS float64 `json:"late_ms,omitempty"`
 	LateAt string  `json:"late_at,omitempty"`
@@ -194,8 +194,9 @@ type NATS struct {
 
 const (
 	fullBytes = 1 << 20 // a disk with less free space is full
-	lowShare  = 20      // a disk is low on space if its free space is below both 1/lowShare of its size and lowBytes
-	lowBytes  = 1 << 30 // a disk with at least this much free space is never low
+	// lowShare sets the relative threshold for low disk space: 1/20, or 5%, of the disk's size.
+	lowShare = 20
+	lowBytes = 1 << 30 // a disk with at least this much free space is never low
 )
 
 // Full reports whether less than 1 MiB is free.
@@ -244,13 +245,18 @@ type VoteState string
 
 // The states of the archive voter (an object store that casts the third vote in a two-host cluster).
 const (
-	VotePossible VoteState = "possible" // the archive could vote, but is not configured to
-	VoteWaiting  VoteState = "waiting"  // the archive is configured to vote, but is not a voter yet; Error may say why
-	// VoteUnneeded means that the archive is configured to vote, but more than two hosts vote without it.
+	// VotePossible means that the archive's object store could act as the third voter of this two-host cluster,
+	// but is not configured to.
+	VotePossible VoteState = "possible"
+	VoteWaiting  VoteState = "waiting" // the archive is configured to vote, but is not a voter yet; Error may say why
+	// VoteUnneeded means that the archive's object store is configured to break ties between two hosts, but is
+	// not used for that. The cluster has three or more voting hosts and needs no tiebreaker.
 	VoteUnneeded VoteState = "unneeded"
-	VoteReady    VoteState = "ready" // the archive is a voter, and the responding node does not currently depend on its vote
-	// VoteNeeded means that the primary relies on the archive's vote for its quorum, for example because the
-	// other host is down. Only the primary reports this state.
+	// VoteReady means that the archive's object store acts as the third voter of a two-host cluster, but this
+	// node does not need that vote right now.
+	VoteReady VoteState = "ready"
+	// VoteNeeded means that the primary of a two-host cluster has a quorum only because the archive's object
+	// store acts as a third voter. Typically the second host is down. Only the primary reports this state.
 	VoteNeeded      VoteState = "needed"
 	VoteUnreachable VoteState = "unreachable" // the archive is a voter, but is unreachable
 )
@@ -283,9 +289,12 @@ type ArchiveDatabase struct {
 	Backlog        uint64  `json:"backlog"`
 	BacklogBytes   int64   `json:"backlog_bytes"`
 	BacklogSeconds float64 `json:"backlog_seconds"`
-	// ProvenAt is when the archive's objects were last checked (RFC 3339). That check found the database
-	// restorable up to ProvenTXID. TestedAt and TestedTXID are the time and TXID of the last test restore,
-	// which reads and verifies all data. The fields are empty if this node knows of no such check or test.
+	// ProvenTXID is the transaction up to which the database was restorable at the last check of the archive's
+	// objects. ProvenAt is the time of that check.
+	//
+	// TestedTXID and TestedAt are the same for the last test restore, which reads and verifies all data.
+	//
+	// Times are in RFC 3339 format. The fields are empty if this node knows of no such check or test.
 	ProvenTXID string `json:"proven_txid,omitempty"`
 	ProvenAt   string `json:"proven_at,omitempty"`
 	TestedTXID string `json:"tested_txid,omitempty"`
@@ -298,7 +307,8 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		// Assign only to nil lists, because the backend may share the Places slice with other goroutines.
+		// Other goroutines may be reading the same Places slice, so write to an element only if it needs to
+		// change.
 		if p.Databases == nil {
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}

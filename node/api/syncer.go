@@ -49,8 +49,8 @@ func (s *Syncer) Close() error {
 // Sync blocks until everything committed to the database before the call is durable on a quorum. It returns the
 // errors of [Client.Sync], or ctx.Err().
 //
-// Sync also returns an [*Error] with code 504 if the node may have regained the primary role during the call. A
-// failover may then have lost the earlier commits.
+// The node can lose the primary role and regain it while Sync waits. The caller's commits may have been lost in
+// between. If Sync cannot rule that out, it returns an [*Error] with code 504.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	start := time.Now()
 	for range maxSyncAttempts {
@@ -61,16 +61,18 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 			return synced, err
 		}
 		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
-			break // the node definitely became writable after this call began
+			// The database became writable only after this call began, so earlier commits may have been lost in
+			// a failover. Another attempt cannot change that.
+			break
 		}
 	}
 	return Synced{}, &Error{Code: http.StatusGatewayTimeout,
 		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
-// maxSyncAttempts limits the requests that one call to Sync makes. Sync must fail if the node regained the
-// primary role during the call, because earlier commits may be lost. A delayed response can leave it unclear
-// whether that happened, and Sync then repeats the request.
+// maxSyncAttempts limits how many requests one call to Sync sends. Sync must make sure that no failover
+// happened during the call, so each response says how long the database has been writable. If the response was
+// delayed, that duration can be inconclusive, and Sync asks again.
 const maxSyncAttempts = 10
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection
@@ -116,8 +118,8 @@ const (
 	maxSyncResponse = 64 << 10
 )
 
-// roundTrip requests one sync over the open connection. If the connection fails, roundTrip closes it and
-// sets s.conn to nil.
+// roundTrip asks the node to make the database's commits durable on a quorum, and waits for the response. It
+// uses the open connection. If that connection fails, roundTrip closes it and sets s.conn to nil.
 func (s *Syncer) roundTrip() (Synced, error) {
 	conn := s.conn.rwc
 	defer time.AfterFunc(s.timeout+responseGrace, func() { _ = conn.Close() }).Stop()

@@ -106,12 +106,12 @@ func TestSyncerConnectsAnew(t *testing.T) {
 	}
 }
 
-// Sync fails if the node regained the primary role during the call, because commits made before the call may
-// have been lost.
+// Sync fails if the node lost the primary role and regained it during the call. Commits made before the call
+// may have been lost in between.
 func TestSyncerAfterLapse(t *testing.T) {
 	b := &fakeBackend{change: func(context.Context, string) error {
-		// The fake node first reports that it has been writable for only 1 ms. A sync that takes longer than
-		// that makes it appear to have become writable during the call.
+		// Simulate a failover during the call: the request takes 2 ms, but the fake node will claim that it has
+		// been writable for only 1 ms.
 		time.Sleep(2 * time.Millisecond)
 		return nil
 	}}
@@ -228,9 +228,9 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// A slow response must not make Sync fail. Sync fails if the node became writable during the call, because
-// earlier commits may then be lost. Here the node became writable shortly before the call, and the slow
-// response makes that timing ambiguous.
+// Sync must not mistake a slow response for a failover. The node became writable shortly before the call, but
+// the delayed response makes it look as if that could have happened during the call. Sync must ask again and
+// succeed.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

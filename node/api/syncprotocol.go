@@ -85,9 +85,9 @@ func (s *Server) serveSyncProtocol(w http.ResponseWriter, r *http.Request, name 
 	for sendLine(conn, line) == nil && skipLine(rw.Reader) == nil {
 		code, resp := s.syncOnce(r.Context(), name, timeout, archived)
 		if revoked(r.Context()) {
-			// The client's token was revoked, for example by a rotation. Close the connection without a
-			// response: the client would return an error response to its caller, but after a lost connection it
-			// reconnects with its current token and repeats the sync.
+			// The client's token was revoked, for example by a rotation. An error response would make the
+			// client give up. Close the connection instead, so that the client reconnects with its current
+			// token and tries again.
 			return
 		}
 		body, err := json.Marshal(resp)

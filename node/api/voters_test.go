@@ -59,8 +59,8 @@ func TestFullVoterIsNoted(t *testing.T) {
 	}
 }
 
-// A node's status must not advise removing a dead voter if "lsnode recover" has rebuilt the cluster without
-// that node. The voter that looks dead may be the host that runs the rebuilt cluster.
+// After "lsnode recover" has rebuilt the cluster elsewhere, a node that was left out must not advise the
+// operator to remove a dead voter. The voter that looks dead may be the host that runs the rebuilt cluster.
 func TestMissedRecoveryReplacesAdvice(t *testing.T) {
 	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
 	s.SetMissedRecovery()

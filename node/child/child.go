@@ -86,8 +86,8 @@ func New(config Config) *Child {
 // starts, restarts or stops the application to match. Want does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives returns the value passed to [Child.Want] for which the running application was started. It returns the
-// zero value if the application is not running, or if Want or Restart has asked it to stop.
+// Lives reports whether the application is running, and for which of this node's epochs as primary it was
+// started. It returns the zero value if the application is not running or is about to be stopped.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,15 +127,15 @@ func (c *Child) isUp() (up bool, change <-chan struct{}) {
 	return c.up, c.change.Next()
 }
 
-// request holds the latest values set by Want and Restart. When it changes, the running application is
-// stopped.
+// request is the desired state of the application: whether it should run, for which epoch, and how many
+// restarts have been requested so far. Any change to it stops the current process.
 type request struct {
 	life     Life
 	restarts uint64
 }
 
-// next returns the application's desired state, how to start the application, and a channel that is closed when
-// the Child next changes.
+// next returns the application's desired state and the program to start. The returned channel is closed at the
+// next change of the Child's state.
 func (c *Child) next() (request, Program, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,9 +145,9 @@ func (c *Child) next() (request, Program, <-chan struct{}) {
 // Run starts and stops the application as requested by Want and Restart. It forwards SIGHUP, SIGUSR1 and
 // SIGUSR2 to the application, and restarts the application if such a signal ends it.
 //
-// Run returns an error if the application cannot be started, and an [*Ended] if the application exits on its
-// own for another reason. In two cases it retries with back-off instead: if Config.Supervise is set, or if
-// [Child.Restart] has deployed a release that [Child.Confirm] has not accepted yet.
+// By default, Run returns an error if the application cannot be started, and an [*Ended] if it exits on its
+// own. With Config.Supervise, Run retries with back-off instead. It also retries while a newly deployed version
+// is on trial; see [Child.Restart].
 //
 // When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT. It
 // then returns nil, or an [*Ended] if the application exited with a failure status.
@@ -205,8 +205,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	// While a new release is unconfirmed (State.Trial), a failure is retried. Read that flag after the
-	// application has exited, because Restart may have set it in the meantime.
+	// A newly deployed version of the application is on trial, which means that it is restarted if it fails.
+	// Check for a trial only after the process has ended, because a deploy can begin while it is running.
 	defer func() {
 		state, _ := c.State()
 		end.trial = state.Trial
@@ -261,8 +261,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			p.awaitExit(c.config.Grace)
 			return end
 		case s := <-signals:
-			// Do not forward SIGINT now. It also shuts down the node, which then stops the application with SIGINT
-			// instead of SIGTERM.
+			// SIGINT shuts down the whole node, and the shutdown stops the application anyway. So do not
+			// forward the signal now. Just remember to use SIGINT instead of SIGTERM for that stop.
 			if s == syscall.SIGINT {
 				stop = syscall.SIGINT
 				continue
@@ -287,7 +287,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 	p.awaitExit(c.config.Grace)
 	end = exit{cause: stopped, status: p.status}
 	if p.status == 128+int(stop) {
-		end.status = 0 // being killed by the signal that was sent to stop it counts as success
+		// The application died from the stop signal that was just sent. That is a normal stop, not a failure.
+		end.status = 0
 	}
 	c.config.Logger.Info("application stopped", "status", p.status)
 	return end
@@ -302,9 +303,10 @@ type process struct {
 	status int           // exit status; valid once ended is closed
 }
 
-// gateScript delays the application's command until this process writes a line to descriptor 3. If this
-// process dies first, the script exits without running the command. The command therefore never runs before
-// Config.Group has received its process group ID.
+// gateScript is a shell wrapper that holds back the application's command until the node writes a line to
+// descriptor 3. The node first tells its watchdog process about the new process group, so that the watchdog can
+// kill the application if the node dies. If the node dies before that, the script exits without running the
+// command.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
 // start starts the application's shell in a new process group. The shell does not run the command until
@@ -357,8 +359,8 @@ func start(program Program, output *tail, log *slog.Logger) (*process, error) {
 	return p, nil
 }
 
-// release lets the waiting shell run the application's command. It ignores a write error, which means that the
-// shell has died; the p.ended channel reports that.
+// release lets the application's command start. Until then, the process is just a shell that waits for a line
+// on a pipe. A write error is ignored: it means that the shell has died, which p.ended reports.
 func (p *process) release() {
 	_, _ = p.gate.WriteString("\n")
 	_ = p.gate.Close()

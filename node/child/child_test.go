@@ -100,8 +100,9 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// Requesting a new epoch restarts the application, even right after a request to stop. The old process exits
-// before the new one starts. In between, Child.Lives reports that no application is running.
+// An application can be tied to one epoch in which its node is primary. Asking for a different epoch restarts
+// it, even right after a request to stop. The old process must exit before the new one starts, and in between
+// the application is reported as not running.
 func TestRestartsForAnotherLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -201,8 +202,9 @@ func TestSignalsArePassedOn(t *testing.T) {
 	b.awaitLine("hup")
 }
 
-// The application's command must not run if the node dies right after starting the shell. The guard (the node's
-// watchdog process) may not know the process group yet, and so could not kill the command.
+// The application is launched through a shell that waits for the node's go-ahead. If the node dies before
+// giving it, the application must not start. The node's watchdog may not know about the new process yet, so
+// nothing would kill it.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start(Program{Command: "echo begun >> " + filepath.Join(t.TempDir(), "notes")}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -19,10 +19,10 @@ const flushTimeout = time.Second
 
 // outputs holds the stdout and stderr of one run of the application.
 //
-// If the node's output is a file or terminal, the application writes to it directly, unless its latest output
-// must be retained in memory. Otherwise the application writes to a pipe, which is copied to the node's output
-// through a non-blocking writer. Without that writer, a log reader that hangs or exits would block or kill the
-// application, and the node would stop with it.
+// The application normally inherits the node's own output. If that output is a pipe or socket, a reader that
+// hangs or exits could block or kill the application, and the node would stop with it. The application then
+// gets a separate pipe, which the node drains through a non-blocking writer. It also gets such a pipe when the
+// node must keep the latest output in memory.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy
@@ -49,7 +49,8 @@ func openOutputs(stdout, stderr *os.File, last *tail, log *slog.Logger) (outputs
 	}
 	switch {
 	case err2 != nil || !copied(second):
-	// stdout and stderr are the same file, so share one copy to keep lines in order
+	// The node's stdout and stderr are the same file. Give the application one pipe for both, so that its lines
+	// stay in order.
 	case err1 == nil && os.SameFile(first, second):
 		o.stderr = o.stdout
 	default:

@@ -13,8 +13,8 @@ const (
 	maxRetryDelay = 30 * time.Second
 	// stableAfter is how long the application must stay up before its failure count is reset.
 	stableAfter = 30 * time.Second
-	// hangupWindow is the period after forwarding SIGHUP to the application in which an exit counts as caused
-	// by that signal.
+	// hangupWindow is a short period that starts when the node forwards SIGHUP to the application. If the
+	// application exits within it, the signal is assumed to be the cause.
 	hangupWindow = 2 * time.Second
 )
 
@@ -33,12 +33,12 @@ type State struct {
 	Since  time.Time // when the application last started, exited or failed to start
 
 	Restarts uint64 // number of calls to [Child.Restart]
-	// Applied is the value that Restarts had when the application last started. It is less than Restarts while
-	// a restart is pending.
+	// Applied is the number of restart requests that had been made when the application last started. It is
+	// less than the Restarts field while a restart is pending.
 	Applied uint64
-	// Trial is true while a new release of the application is unconfirmed. [Child.Restart] sets it if the
-	// application should be running, and [Child.Confirm] clears it. While it is set, a failed application is
-	// restarted with back-off instead of making [Child.Run] return.
+	// Trial is true from the deploy of a new application version until that version has proved healthy. If the
+	// application fails during that time, it is restarted with back-off and the node keeps running.
+	// [Child.Restart] starts a trial, and [Child.Confirm] ends it.
 	Trial bool
 
 	// Failures counts how many times in a row the application has exited on its own or failed to start. An exit
@@ -51,8 +51,9 @@ type State struct {
 	output, failedOutput *tail
 }
 
-// Output returns the application's most recent output: that of the last failed run if Failures is above zero,
-// and otherwise that of the current run. Output is retained only with Config.Supervise or after a Restart.
+// Output returns the end of the application's stdout and stderr. If the application has failed recently, the
+// text comes from the last failed run instead of the current one. Output is recorded only if Config.Supervise
+// is set or [Child.Restart] has been called.
 func (s State) Output() string {
 	if s.Failures > 0 {
 		return s.failedOutput.String()
@@ -69,11 +70,12 @@ func (c *Child) State() (State, <-chan struct{}) {
 	return s, c.change.Next()
 }
 
-// Restart sets the program for all later starts of the application. If the application should be running,
-// Restart also requests a restart without back-off, and returns true. It does not block.
+// Restart deploys a new version of the application: all later starts use the given program. If the application
+// should be running, Restart also requests an immediate restart and returns true. It does not block.
 //
-// After that restart and until [Child.Confirm] accepts the new program, a failed application is restarted with
-// back-off. A bad release therefore does not stop the node.
+// Normally the node shuts down when its application fails, but a bad deploy must not cause that. So a version
+// that is started by this restart is on trial: if it fails, it is retried with back-off. [Child.Confirm] ends
+// the trial.
 func (c *Child) Restart(program Program) (restarting bool) {
 	c.set(func() {
 		c.program, restarting = program, c.wanted.Runs
@@ -83,9 +85,11 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	return restarting
 }
 
-// Confirm accepts the release that [Child.Restart] deployed. From then on, a failed application is retried only
-// with Config.Supervise. The run argument is a value of [State.Run]. Confirm does nothing unless that run
-// started after the last Restart and is still running.
+// Confirm marks a newly deployed version of the application as healthy, which ends the automatic retries that
+// [Child.Restart] turned on. Retries due to Config.Supervise continue.
+//
+// The argument identifies the process that was found healthy; see [State.Run]. Confirm does nothing if that
+// process has exited, or if it started before the latest deploy.
 func (c *Child) Confirm(run uint64) {
 	c.set(func() {
 		if s := &c.state; s.Run == run && s.PID != 0 && s.Applied == s.Restarts {
@@ -108,7 +112,7 @@ type exit struct {
 	cause  exitCause
 	status int
 	err    error // why the application could not be started
-	trial  bool  // a new release was still unconfirmed (State.Trial) when the application ended
+	trial  bool  // the application ended while a newly deployed version had not yet proved healthy
 }
 
 func (e exit) reason() string {
@@ -119,11 +123,14 @@ func (e exit) reason() string {
 }
 
 // recordFailure records that the application exited on its own or could not be started, and returns the delay
-// before the next attempt. If Restart has been called since req was read, it records nothing and returns 0.
+// before the next attempt. If a new version has been deployed in the meantime, it records nothing and returns
+// 0.
 func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	c.set(func() {
 		s := &c.state
-		if s.Restarts != req.restarts { // Do not count a failure of a program that Restart has since replaced.
+		// A new version has been deployed since this one was started. Do not delay the new version because the
+		// old one failed.
+		if s.Restarts != req.restarts {
 			return
 		}
 		s.Failures++

@@ -89,9 +89,11 @@ func writeListing(w io.Writer, p palette, l *restore.Listing) error {
 // exactTime formats a commit time at full precision, so that passing it to --timestamp selects that commit.
 func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
 
-// describeParent returns the FOLLOWS column of "archive list": the epoch that preceded e, and the TXID after
-// which e took over. It returns "-" if no epoch preceded e. If e is neither the newest epoch nor one of its
-// ancestors, it returns "(not read)", because a default restore does not read such an epoch.
+// describeParent returns the FOLLOWS column of "lsnode archive list". The column shows where an epoch took over
+// from its predecessor, as that predecessor's number and a TXID, or "-" if there is none.
+//
+// By default, a restore reads only the newest epoch and its ancestors. Any other epoch is shown as "(not
+// read)".
 func describeParent(e restore.ListedEpoch) string {
 	switch {
 	case !e.OnChain:

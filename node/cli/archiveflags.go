@@ -64,11 +64,12 @@ type archiveFlags struct {
 // "" for all databases in --archive. If --archive lists several stores, each database is read from the store
 // with the newest restore point for target.
 //
-// If inspect is true, the caller only examines the archive, so find also returns databases that cannot be
-// restored.
+// Set inspect to examine the archive rather than restore from it. The result then also includes databases that
+// cannot be restored.
 //
-// In a two-host cluster, the archive can act as the third voter, and then holds recent commits that are not
-// archived yet. If inspect is false, a database's store includes those commits, except in a client-only build.
+// A two-host cluster can use the archive's store as its third voter, which leaves the latest commits in a
+// separate log there. Unless inspect is set, the result covers those commits too. Client-only builds cannot
+// read that log.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)
@@ -150,7 +151,8 @@ func (a *app) withDatabaseNames(err error, name string, places []restore.Place) 
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
 	search := restore.Search{Timeout: restore.ShortPatience}
-	names, _ := search.Databases(ctx, places) // Ignore a failed listing: the caller needs the original error.
+	// The list of names only adds a hint to err, so ignore a failure to get it.
+	names, _ := search.Databases(ctx, places)
 	if len(names) == 0 || slices.Contains(names, name) {
 		return err
 	}

@@ -53,8 +53,9 @@ func (c *changesCmd) Run(a *app) error {
 			return c.print(a.out, change)
 		})
 		if answer := new(api.Error); errors.As(err, &answer) && answer.Code == http.StatusServiceUnavailable {
-			// HTTP 503 is temporary: for example, the node's change log is not ready yet. Wrapping io.EOF makes
-			// followStream reconnect instead of failing.
+			// HTTP 503 is temporary, so the command should reconnect. Make the error look like a closed stream
+			// by wrapping io.EOF. Use %s for the original error, because followStream gives up if it finds an
+			// *api.Error in the chain.
 			err = fmt.Errorf("%w: %s", io.EOF, err)
 		}
 		return err

@@ -32,8 +32,8 @@ func TestDescribeChange(t *testing.T) {
 	}
 }
 
-// "lsnode changes" streams the change log of a node started with --changes. With --to it compares two
-// points in time using only the archive.
+// "lsnode changes" streams a database's row changes from a node that was started with --changes. With --to, it
+// instead lists the rows that changed between two points in time, using only the archive.
 func TestChangedRows(t *testing.T) {
 	t.Parallel()
 	h := host{dir: t.TempDir()}
@@ -89,7 +89,8 @@ func TestChangedRows(t *testing.T) {
 		`warning: neither state has an ordinary table "odrers"`)
 	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --table odrers", `warning: database app has no ordinary table "odrers"`)
 
-	// Unregistering a database ends its change streams, so that consumers do not hang.
+	// The next call goes through the API client, so give the client the cluster token. The test opens a change
+	// stream and checks that unregistering the database ends it.
 	client.Token, err = api.ReadToken(filepath.Join(h.mapPaths("/var/lib/lsnode"), api.TokenFile))
 	if err != nil {
 		t.Fatal(err)

@@ -15,9 +15,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// "changes --to" and "rollback" handle a time that the archive cannot restore exactly, because it falls between
-// commits that are stored in one object. "changes" leaves no temporary files when it is stopped early.
-// "rollback" warns, or fails with --exact.
+// The archive can store several commits in one object, and then cannot restore a moment between them. The test
+// passes such a moment to two commands. "lsnode rollback" must warn about it, or fail if --exact is set.
+// "lsnode changes" must produce output, and must leave no temporary files when it is stopped early.
 func TestCommandsBetweenRestorePoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node")

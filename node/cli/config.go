@@ -39,8 +39,8 @@ func (c *configCheckCmd) Run(a *app, k *kong.Kong) error {
 	if checked.settings == nil {
 		return err
 	}
-	// Keys that a node ignores fail the check, and so do paths that start with "~". A running node only warns
-	// about them, so that files written for earlier versions keep working.
+	// "lsnode config check" is stricter than a running node. It reports unused keys and paths that start with
+	// "~" as errors. A node only warns about them, so that files written for earlier versions keep working.
 	mistakes := append(checked.settings.unusedKeys(k.Model, checked.command, "run", "join"), checked.settings.homePaths()...)
 	if len(mistakes) > 0 {
 		return errors.Join(errors.New(strings.Join(mistakes, "\n")), err)
@@ -80,8 +80,8 @@ type checkedFile struct {
 const maxFileErrors = 20
 
 // checkWholeFile validates a configuration file and reports up to maxFileErrors errors. The parser stops at the
-// first invalid key, so checkWholeFile repeats the check without that key's line. It stops when the check
-// passes or an error names no new line.
+// first invalid key, so checkWholeFile skips the offending line and parses again to find more. It stops early
+// at an error that skipping a line cannot get past.
 func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error) {
 	var (
 		errs []error
@@ -96,8 +96,8 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 		rest, inFile := strings.CutPrefix(err.Error(), path+":")
 		number, _, _ := strings.Cut(rest, ":")
 		line, err := strconv.Atoi(number)
-		// Skipping this line did not help, so stop. An error for the line is already in the list; drop the
-		// second one.
+		// The parser still fails on a line that it was told to skip, so it cannot get any further. That line's
+		// error has already been recorded, so drop this repetition.
 		if slices.Contains(skip, line) {
 			return checked, errors.Join(errs[:len(errs)-1]...)
 		}

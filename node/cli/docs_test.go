@@ -259,7 +259,8 @@ func TestPagesCommands(t *testing.T) {
 	}
 }
 
-// The checks of TestPagesCommands detect mistakes in a deliberately wrong page.
+// The lsnode commands that appear in the manual are checked against the real command-line parser. This test
+// feeds that check a Markdown page with deliberate mistakes, to prove that it finds them.
 func TestPagesCommandsCanFail(t *testing.T) {
 	p := parsePage("x.md", strings.Join([]string{
 		"Try `lsnode statsu` or `lsnode status --josn`, `lsnode archive cehck`, `lsnode", "config", "check`, `lsnode run --help`.",
@@ -291,8 +292,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every relative link in the manual points to an existing file and heading. A Go file name in a code span must
-// also exist. The test looks for that file in the directory of the page's preceding link, if there is one.
+// Every relative link in the manual points to an existing file and heading. If a page links to a location and
+// later mentions a Go file by name, that file must exist in the most recently linked directory.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {

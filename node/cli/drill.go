@@ -105,9 +105,8 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 	return err
 }
 
-// watchers returns clients for the nodes to poll for the outcome of the drill. The first is the client that the
-// command already uses, unless its node is about to be killed. Clients for the other reachable nodes follow,
-// except for the primary.
+// watchers returns clients for the nodes that "lsnode drill" polls to observe the failover that it triggers.
+// The local node comes first, unless the drill is about to kill it. The other reachable followers come next.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)

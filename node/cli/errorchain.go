@@ -30,10 +30,10 @@ func errorText(err error) string {
 // They classify the error for programs or name an internal step.
 var internalPrefixes = []string{"refused", "invalid", "plan restore"}
 
-// shortenChain removes redundant prefixes from an error message of the form "operation: prefix: prefix: cause".
-// The command, the node and the primary may each add the operation's name, and only the most specific name is
-// kept. Prefixes that name internal steps or error classes are dropped. shortenChain stops at the first prefix
-// of any other kind, and leaves the rest of the message unchanged.
+// shortenChain removes noise from the start of an error message that has passed through several layers. It
+// drops internal prefixes and repetitions of the operation's name, keeping the most detailed form of that name.
+// For example, "switch over: refused: switch over to n9: unknown node" becomes "switch over to n9: unknown
+// node".
 func shortenChain(message string) string {
 	parts := strings.Split(message, ": ")
 	operation, rest := parts[0], parts[1:]

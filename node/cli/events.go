@@ -60,11 +60,11 @@ func (c *eventsCmd) Run(a *app) error {
 	})
 }
 
-// followStream runs the stream callback, and runs it again whenever the connection ends, until the command is
-// interrupted. For every event, the callback must call the function that it is given.
+// followStream keeps a stream from the node open until the command is interrupted. The stream callback handles
+// one connection, and must call received() for each event. When the connection ends, followStream reconnects.
 //
-// followStream returns an error if the node rejects a request or the output cannot be written. It also fails if
-// the first connection ends before any event has arrived, with an error other than io.EOF.
+// It gives up with an error if the node rejects the request or the output cannot be written. It also gives up
+// if the very first connection fails before any event arrives.
 func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
 	lost, receivedAny := false, false
 	for first := true; ; first = false {

@@ -64,8 +64,8 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
 //
-// If the archive is the third voter of a two-host cluster, it keeps a separate log of recent commits that are
-// not archived yet. With --promote, the returned destinations also supply the commits in that log.
+// A two-host cluster can use the archive's store as its third voter. The latest commits may then exist only in
+// a separate log in that store. With --promote, the returned destinations read that log too.
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

@@ -105,7 +105,7 @@ func TestDrill(t *testing.T) {
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {
 		t.Errorf("%+v", o)
 	}
-	// The drill times out if no new primary appears.
+	// "lsnode drill" triggers a failover on purpose. It must time out if no new primary appears.
 	n.status.Node, n.status.Epoch = "n2", 3
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {

@@ -101,7 +101,8 @@ func replaceVariables(prefix string, entries []string) {
 	if len(entries) == 0 {
 		return
 	}
-	// Errors from Unsetenv and Setenv are ignored: the store then reports missing or wrong credentials.
+	// Ignore errors from Unsetenv and Setenv. A failure shows up later, as missing or wrong credentials when
+	// the archive is accessed.
 	for _, entry := range os.Environ() {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, prefix) && name != "AWS_CA_BUNDLE" {
 			_ = os.Unsetenv(name)

@@ -83,7 +83,8 @@ func (f *localFlags) readClient() (*api.Client, error) {
 // c.TokenFile, so that the client can reread the file after a token rotation.
 func (f *localFlags) setToken(c *api.Client) (err error) {
 	c.Token, err = resolveToken(f.Token, f.TokenFile)
-	// A pipe cannot be reread, so only remember regular files.
+	// The client rereads the token file to pick up a rotated token. Allow that only for a regular file, because
+	// a pipe can be read just once.
 	if st, statErr := os.Stat(f.TokenFile); statErr == nil && st.Mode().IsRegular() {
 		c.TokenFile = f.TokenFile
 	}

@@ -18,13 +18,14 @@ type archiveLocation struct {
 	store      store.Store // root of the archive or of the Litestream replica
 	name       string      // name of the database, if the URL names one
 	litestream bool
-	databases  []string // the archive's databases, if the URL names none
+	databases  []string // names of all databases in the archive; set only if the URL refers to the entire archive
 
 	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
-// plan returns the restore point to use: p.point if it is set, and otherwise a newly planned one for
-// target. The location must refer to a single database.
+// plan decides how to restore the database at this location to the given target. If a restore point was already
+// chosen while comparing several archive destinations, plan returns that point. The location must refer to a
+// single database.
 func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
@@ -54,9 +55,9 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A database can exist in the archive without any archived epoch. If the archive is the third voter of
-		// a two-host cluster, it keeps recent commits in a separate log. A new database may appear only in that
-		// log.
+		// The regular archive has no data under this name, but the database may just be new. A two-host cluster
+		// can use this store as its third voter, and writes its latest commits to a separate log here. Check
+		// that log too.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

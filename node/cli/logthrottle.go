@@ -25,8 +25,8 @@ const (
 // number of suppressed repetitions in its "repeated" attribute. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
-	// keyPrefix is this handler's attributes and groups as text. Repeated records are recognized by a key that
-	// starts with it.
+	// keyPrefix is the text form of the attributes and groups that were added to this handler. Two log records
+	// count as identical only if this text matches too.
 	keyPrefix string
 	state     *throttleState
 }
@@ -39,13 +39,14 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one log record.
 type repeatState struct {
-	// count is how often this log record has occurred since it was last written. Until the handler starts to
-	// suppress the record's repetitions, count includes every occurrence.
+	// count is the number of occurrences of this log message. It is reset whenever a period of suppression
+	// starts.
 	count int
 	// until is the time until which repetitions of this log record are suppressed. It is zero before
 	// suppression starts.
 	until time.Time
-	// next is how long repetitions of this log record will be suppressed the next time that suppression starts.
+	// next is the length of the next period in which this log message is suppressed. It doubles each time, up
+	// to a limit.
 	next time.Duration
 	last time.Time
 }
@@ -122,7 +123,9 @@ func (s *throttleState) allow(line string, now time.Time) (suppressed int, ok bo
 	switch {
 	case l.until.IsZero() && l.count < throttleAfter:
 		return 0, true
-	case l.until.IsZero(): // The record has now occurred throttleAfter times: log it, and suppress its repetitions.
+	// This log message has just reached the limit for repetitions. Write it once more, and then start
+	// suppressing it.
+	case l.until.IsZero():
 	case now.Before(l.until):
 		return 0, false
 	default:

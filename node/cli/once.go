@@ -73,9 +73,11 @@ func (c *onceCmd) Run(a *app) error {
 	}
 }
 
-// buildRequest returns the request to send to the node. The request's ID names the application release for
-// which the command runs once. Without --id, the ID is a checksum of the command, the files that the command
-// names, the --files and the migration directories.
+// buildRequest returns the request that "lsnode once" sends to the node. The cluster runs the user's command
+// once per request ID, so the ID should change with each application release.
+//
+// Unless --id is given, the ID is a checksum. It covers the command line, any files named in it or by --files,
+// and the migration directories.
 func (c *onceCmd) buildRequest(a *app) (api.Once, error) {
 	req := api.Once{ID: c.ID, Digest: once.Digest(c.Command), Retry: c.Retry}
 	req.UnderExec = a.settings.env(once.EnvApplication) != ""
@@ -203,8 +205,9 @@ func (o *onceRun) reportStart(step api.OnceStep) {
 	}
 }
 
-// rollbackHint returns the "lsnode rollback" commands that would undo the changes of the user's command, as
-// text to append to a message. It returns "" if step contains no point to roll back to.
+// rollbackHint returns advice on how to undo a migration or other command that "lsnode once" has run. The text
+// suggests "lsnode rollback" commands, and is meant to be appended to a message. It is empty if the node did
+// not say which state to roll back to.
 func (o *onceRun) rollbackHint(step api.OnceStep) string {
 	node := ""
 	if o.cmd.DataDir != "" {
@@ -231,8 +234,9 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {
-		// The command could not be started. Record it as failed with status 127, which a shell uses for "command
-		// not found". Other hosts run the same application release, so they would probably fail too.
+		// The command could not be started. Report that to the cluster as a failure, with the shell's status
+		// for "command not found". There is no point in leaving the attempt to another host, which has the same
+		// release and would probably fail too.
 		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: 127},
 			onceEndTimeout)
 		return nil, errors.Join(err, ended)

@@ -176,8 +176,9 @@ func TestOneNode(t *testing.T) {
 		t.Errorf("switchover with nobody to hand over to: %+v", got)
 	}
 
-	// The proxy adds a bookmark header to its response, which identifies the latest commit. The proxy-db
-	// setting names only "app", so the header must omit the other database.
+	// Find the proxy's address in the log, and send a request through it. The response must have a header that
+	// identifies the latest commit of "app". The header must omit the other database, because the proxy-db
+	// setting names only "app".
 	_, rest, _ := strings.Cut(log.String(), `"msg":"proxy","listen":"`)
 	front, _, _ := strings.Cut(rest, `"`)
 	answer, err := http.Get("http://" + front)

@@ -31,7 +31,8 @@ type quarantineFlags struct {
 	DataDir string `help:"Data directory of the local node. Default: the one in /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
 }
 
-// AfterApply is a kong hook that selects the installed node if --data-dir is not set.
+// AfterApply is a kong hook that fills in a default for --data-dir: the data directory of this host's lsnode
+// system service, if there is one.
 func (f *quarantineFlags) AfterApply(a *app) error {
 	f.DataDir = cmp.Or(f.DataDir, a.installedDataDir())
 	return nil
@@ -99,8 +100,8 @@ func txidOf(position string) string {
 	return strconv.FormatUint(uint64(pos.TXID), 10)
 }
 
-// describeCommits formats the number of commits in a quarantine entry. If lsnode had not yet copied some of
-// them from the WAL to its transaction log, the text also gives their number.
+// describeCommits formats the number of commits that a node set aside after a failover discarded them. An
+// example is "5 (2 not captured)", which means that two of the five never reached lsnode's transaction log.
 func describeCommits(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
 	if !e.Exact {
@@ -201,30 +202,33 @@ type quarantineDiff struct {
 	ID       string `json:"id"`
 	Database string `json:"database"`
 	With     string `json:"with"` // the database file that the quarantined copy was compared with
-	// Branch is true if the database's content before the quarantined commits could be reconstructed. Without
-	// that content, the comparison cannot tell which side changed a row. The statements in the SQL field then
-	// insert missing rows, but do not update or delete any.
+	// Branch is true if lsnode could reconstruct the common ancestor of the two database files being compared.
+	// Without that ancestor, it cannot tell in which file a row was changed. The generated SQL then only
+	// inserts missing rows, and does not update or delete any.
 	Branch bool        `json:"branch"`
 	Schema int         `json:"schema"` // number of schema definitions that differ
 	Tables []tableDiff `json:"tables"` // the tables whose rows differ or could not be compared
 	SQL    string      `json:"sql"`    // statements that reapply the quarantined changes
 }
 
-// tableDiff counts the rows of one table that differ between the quarantined copy of a database and the current
-// database. If the content before the quarantined commits is known, it counts only rows that those commits
-// changed.
+// tableDiff counts the rows of one table that differ between two files: the current database, and a quarantined
+// copy that preserves commits lost in a failover. If the common ancestor of the two is known, only rows that
+// the lost commits changed are counted.
 type tableDiff struct {
 	Table string `json:"table"`
-	// Kept counts rows that are in the quarantined copy of the database but not in the current database.
+	// Kept counts the rows that are missing from the current database but exist in the copy that was saved
+	// after a failover.
 	Kept int64 `json:"kept"`
 	// Now counts rows that are in the current database but not in the quarantined copy.
 	Now     int64 `json:"now"`
 	Changed int64 `json:"changed"`
 	// LeftOut counts differing rows that --limit omits from the generated SQL.
 	LeftOut int64 `json:"left_out"`
-	// Conflicts counts rows whose quarantined change conflicts with the current database. The generated SQL has
-	// no statement for these rows, at most a comment. If the table's content before the quarantined commits is
-	// unknown, Conflicts counts only rows whose statement had to be skipped.
+	// Conflicts counts the row changes that were lost in a failover and cannot be reapplied, because they
+	// conflict with the current database. The SQL that restores the lost changes skips them.
+	//
+	// If the table's state before those changes is unknown, conflicting edits cannot be recognized. The count
+	// then covers only statements that were rejected, for example by a constraint.
 	Conflicts int64 `json:"conflicts"`
 }
 

@@ -107,8 +107,9 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// Damage the file "branch", in which the quarantine records the database's state before the lost commits.
-	// "quarantine show" must still succeed, and must say that the SQL it prints only adds rows.
+	// Damage the file that records the database's state before the lost commits. Without it, "quarantine show"
+	// cannot tell whether a row was changed by those commits or by later ones. The command must still succeed,
+	// and must warn that its SQL only adds rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "only add rows") {
 		t.Errorf("%+v", got)

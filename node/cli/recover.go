@@ -53,7 +53,7 @@ func (c *recoverCmd) Run(a *app) error {
 type recoverResult struct {
 	Cluster string            `json:"cluster"`
 	Node    string            `json:"node"`
-	Ahead   []string          `json:"ahead"` // nodes that had commits that the surviving node lacks
+	Ahead   []string          `json:"ahead"` // members that were ahead of the surviving node in some database
 	Members []recoveredMember `json:"members"`
 }
 

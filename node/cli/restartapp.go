@@ -76,7 +76,9 @@ func (a *app) restartApp(f *localFlags, client *api.Client, req api.RestartApp, 
 		return errors.New("restart the application: interrupted: " + unfinished)
 	case err != nil && begun:
 		return fmt.Errorf("restart the application: %w: %s", err, unfinished)
-	case err != nil: // No request is sent here: a.request only adds advice to the error.
+	// The request has already failed. Pass its error through a.request, which adds troubleshooting advice for
+	// the user.
+	case err != nil:
 		return a.request(f, 0, func(context.Context) error { return fmt.Errorf("restart the application: %w", err) })
 	case end.Step == api.RestartDone:
 		return nil

@@ -91,9 +91,9 @@ func (c *restoreCmd) Run(a *app) error {
 		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
-// restoreTo restores a database from the archive to path. The named argument is the database's URL or name. If
-// reading from one archive destination fails, restoreTo falls back to another. It returns the database's name
-// and the restore point that was used.
+// restoreTo restores a database from the archive to path. The caller identifies the database by its URL or its
+// name. If reading from one archive destination fails, restoreTo falls back to another. It returns the
+// database's name and the restore point that was used.
 //
 // If exact is set, it rejects a restore point that may lack commits made before the target time.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,

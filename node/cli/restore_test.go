@@ -167,8 +167,9 @@ func TestListedTimesAreExact(t *testing.T) {
 	}
 }
 
-// "archive list" points out an epoch with commits that a restore would leave out, and names the --epoch
-// flag that restores them. Epochs without such commits get no warning.
+// After a failover, the archive can hold commits of the old primary that the new primary never received. A
+// default restore leaves them out. "lsnode archive list" must point out the epoch with those commits, and no
+// other, and name the --epoch flag that restores them.
 func TestListedForks(t *testing.T) {
 	l := &restore.Listing{Database: "app", Epochs: []restore.ListedEpoch{
 		{Epoch: 1, OnChain: true, Last: 10}, {Epoch: 2, Parent: 1, Branch: 10, OnChain: true, Last: 20, Beyond: 1}, {Epoch: 3, Parent: 2, Branch: 15, OnChain: true, Last: 30},

@@ -59,8 +59,9 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	warnIfInexact(a, back)
-	// The node warns if a rollback to a time may miss earlier commits. If the user confirmed a preview, the
-	// actual rollback was requested by TXID and got no such warning. Report the preview's warning in that case.
+	// The preview may have warned that the archive cannot restore the requested time exactly. After an
+	// interactive confirmation, the real request names the previewed TXID instead of the time, so its response
+	// lacks that warning. Carry the warning over.
 	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+

@@ -100,7 +100,8 @@ func TestTokensAndTLS(t *testing.T) {
 		return args
 	}
 
-	// The certificate is for another host name. That does not affect commands that use --data-dir.
+	// The certificate is for another host name. Commands with --data-dir work anyway, because they verify the
+	// server against a key digest in the data directory instead of checking the name.
 	check(0, "this node n1 (primary)", "status", "--data-dir", data)
 	// status shows the HTTPS address that the node listens on
 	check(0, "https://127.0.0.1:", "status", "--data-dir", data)

@@ -163,8 +163,8 @@ func (s *service) checkPlan(p servicePlan) error {
 	for _, dir := range p.dirs {
 		errs = append(errs, p.account.CheckDir(dir))
 	}
-	// Test access to the archive only on the first setup, or if a setting that affects it has changed.
-	// Otherwise an outage of the archive would block a deploy.
+	// An archive outage must not block a routine deploy. So test access to the archive only on the first setup,
+	// or when the archive, environment or user setting has changed.
 	affectsArchive := func(key string) bool { return key == "archive" || key == "environment" || key == "user" }
 	if err := errors.Join(errs...); err != nil || !s.fresh && !slices.ContainsFunc(p.changed, affectsArchive) {
 		return err
@@ -172,9 +172,10 @@ func (s *service) checkPlan(p servicePlan) error {
 	return s.checkArchives(p.config, p.account)
 }
 
-// apply carries out a plan and returns a summary. If only the application's settings have changed and the
-// running node can restart its application, apply restarts just the application. It also completes an earlier
-// deploy that was interrupted, unless nodeOnly is set.
+// apply installs the planned configuration of the lsnode systemd service, and returns a summary for the user.
+//
+// If only the application's settings have changed, it restarts just the application where possible, and leaves
+// the node running. It also finishes such a restart if an earlier run was interrupted, unless nodeOnly is set.
 func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error) {
 	for _, dir := range p.dirs {
 		if err := p.account.EnsureDir(dir); err != nil {
@@ -238,9 +239,11 @@ const exampleDatabase = "app=/srv/app/app.db"
 
 // changedSettings returns those of the given settings that differ from the configuration file.
 //
-// If this host is already a cluster member, changedSettings drops "peers" and "bootstrap-expect", which only
-// matter for joining. On a member, the given "db" values are added to the configured databases instead of
-// replacing them. The same applies to a new host that copied its settings from a member with --inherit.
+// On a host that is already a cluster member, it ignores "peers" and "bootstrap-expect", which matter only for
+// joining.
+//
+// New "db" values extend the configured list instead of replacing it, if the host is a member or was set up
+// with --inherit.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -259,9 +262,11 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the "db" values of the configuration file. Before the first "lsnode setup", the
-// file may still list the OS package's example database. In that case, the result omits databases that have no
-// state in the data directory. A list that was copied from another host with --inherit is returned in full.
+// replicatedDatabases returns the "db" values of the configuration file, without leftover examples.
+//
+// On the first "lsnode setup", the file may still be the sample that the OS package ships. A database from that
+// file counts only if the data directory has state for it. Values that --inherit copied from another host
+// always count.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

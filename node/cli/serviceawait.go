@@ -48,7 +48,9 @@ func (s *service) await(nodeOnly bool) error {
 			_, err = fmt.Fprintln(s.app.out, summary)
 			return err
 		}
-		if cause == nil || ctx.Err() == nil { // Keep the previous cause if this check only failed because the deadline passed.
+		// Remember why the service is not ready, for the timeout message. After the deadline, the error
+		// probably just reports the timeout, so keep the earlier reason.
+		if cause == nil || ctx.Err() == nil {
 			cause = err
 		}
 		switch {

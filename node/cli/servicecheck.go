@@ -66,8 +66,8 @@ func checkAbsolute(given []systemd.Setting) error {
 	return nil
 }
 
-// checkPorts returns an error if another process is using a port that the node needs. While the service is
-// running, it checks only the addresses of new proxies, because the node itself may hold the other ports.
+// checkPorts returns an error if another process is using a port that the node needs. If lsnode is already
+// running, it holds its own ports, so checkPorts tests only the proxy addresses that this configuration adds.
 func (s *service) checkPorts(cfg node.Config) error {
 	cfg, err := cfg.WithDefaults()
 	if err != nil {

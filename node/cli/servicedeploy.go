@@ -33,14 +33,13 @@ func (s *service) runningNode(dataDir string) string {
 	return ""
 }
 
-// deploy installs a new configuration file (the next argument) and restarts the application on the local node,
-// which the name argument identifies. The new file must differ from the old one only in
-// [config.ApplicationSettings]. If the application does not become healthy, deploy restores the previous file
-// and restarts the application again.
+// deploy installs a new configuration file and restarts the application on the local node. The new file must
+// differ from the old one only in [config.ApplicationSettings]. If the application does not become healthy,
+// deploy restores the old file and restarts the application again.
 //
-// deploy saves the old configuration in the file servicePrevious, and removes that file once either restart
-// succeeds. A leftover file tells the next "lsnode setup" to complete the deploy, even if the configuration
-// file is already up to date.
+// A backup of the old file stays on disk until the application is healthy with one configuration or the other.
+// If the next "lsnode setup" finds that backup, it knows that the deploy is unfinished, even if the
+// configuration file looks up to date.
 func (s *service) deploy(next systemd.File, dataDir, name string) error {
 	restart := func() error {
 		local := &localFlags{DataDir: dataDir}

@@ -57,8 +57,8 @@ func (s *settings) env(name string) string {
 	return value
 }
 
-// load reads the file named by --config or LSNODE_CONFIG, if any. It rejects keys that are not a flag of
-// any command, except in a client-only build.
+// load reads the configuration file named by --config or LSNODE_CONFIG, if any. Each key in the file must be a
+// flag of some command. Client-only builds skip that check, because they lack the commands that run a node.
 func (s *settings) load(args []string, model *kong.Application) error {
 	s.path = cmp.Or(configPath(args), s.env(envName("config")))
 	if s.path == "" {
@@ -221,8 +221,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	// at the commas and parses as it does on the command line.
 	case !text:
 		return strings.Join(v.values, ","), nil
-	// The file gives one value for a comma-separated list flag, so split the value. Do not split a pattern,
-	// which may contain commas.
+	// The flag takes a list, but the configuration file has a single string such as "a,b". Split it at the
+	// commas. Patterns are exempt, because a pattern may itself contain commas.
 	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN":
 		return toAnySlice(splitList(v.values[0])), nil
 	case list:

@@ -136,8 +136,8 @@ var codeWord = regexp.MustCompile("(^|[ (])'?([^ `'(]*(?:--[a-z]|[*=/_<{]|\\.[a-
 // asCode prepares a help text for a Markdown table. It wraps flags, paths, patterns and variables in backticks,
 // and escapes "|".
 func asCode(text string) string {
-	// Replace twice: a match consumes the space after it, so one pass misses a code word that directly follows
-	// another.
+	// Add the backticks in two passes. Each match consumes the space after it, so a single pass would miss the
+	// second of two adjacent words.
 	for range 2 {
 		text = codeWord.ReplaceAllString(text, "$1`$2`$3$4")
 	}

@@ -119,7 +119,8 @@ func (c *setupCmd) configure(s *service, k *kong.Context) error {
 	return err
 }
 
-// explicitSettings returns the node settings that are on the command line, with --port expanded to --proxy.
+// explicitSettings returns the node settings that are on the command line. The --port flag is shorthand for
+// --proxy, so its values are returned as a "proxy" setting.
 func (c *setupCmd) explicitSettings(k *kong.Context) (all []systemd.Setting, err error) {
 	has := func(key string) bool {
 		return slices.ContainsFunc(all, func(s systemd.Setting) bool { return s.Key == key })

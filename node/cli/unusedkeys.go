@@ -25,9 +25,9 @@ var nodeEquivalents = map[string]string{
 	"env":   "put the variables in /etc/lsnode/environment",
 }
 
-// unusedKeys returns a message for each key of the configuration file that none of the given commands uses. The
-// parser accepts the flags of all commands as keys, so it would silently ignore such a key. The client settings
-// in clientKeys are not reported.
+// unusedKeys returns a message for each key of the configuration file that has no effect on the given commands.
+// The parser accepts any command's flag as a key, so a key meant for another command would otherwise go
+// unnoticed. The client settings in clientKeys are not reported.
 func (s *settings) unusedKeys(model *kong.Application, commands ...string) (messages []string) {
 	used := slices.Clone(clientKeys)
 	for _, n := range model.Children {

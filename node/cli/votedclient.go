@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// voted is the stub of voterlog.Restorer for builds that cannot run a node. An archive that acts as the third
-// voter of a two-host cluster stores recent commits in a separate log. Restores in this build omit the
-// commits that are only in that log, because reading it requires Linux and cgo.
+// voted is a stub for client-only builds. In a full build, this type lets a restore include the latest commits
+// of a two-host cluster, which can be in a separate log beside the regular archive. Reading that log requires
+// Linux and cgo, so restores in this build omit those commits.
 type voted struct {
 	Dir  string
 	Warn func(why error)
@@ -20,7 +20,8 @@ type voted struct {
 // Places returns places unchanged.
 func (voted) Places(places []restore.Place, _ string) []restore.Place { return places }
 
-// Holds always reports false.
+// Holds reports whether a database has commits in the log that a two-host cluster can keep beside its regular
+// archive. This build cannot read that log, so the result is always false.
 func (voted) Holds(context.Context, store.Store, string) (bool, error) { return false, nil }
 
 // Open returns st unchanged.

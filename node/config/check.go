@@ -22,8 +22,8 @@ type Prepared struct {
 	Token  secure.Token // zero if no token is configured
 	// ExecEnv holds the variables of Config.ExecEnvFile.
 	ExecEnv []string
-	// Doubled has a warning for each file that is replicated under two database names. [Config.Prepare] reports
-	// such a file here if the data directory already has state for both names, and returns an error otherwise.
+	// Doubled holds warnings about files that this node is already replicating under two database names. Such a
+	// setup is tolerated only because it exists already; [Config.Prepare] rejects a new one.
 	Doubled []string
 }
 

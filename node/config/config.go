@@ -402,9 +402,13 @@ func (c Config) CopyPlace(name, file string) string {
 	return filepath.Join(c.DataDir, "db", name+extension)
 }
 
-// FileName returns the file name for a database's replicas: the database's name followed by the extension of
-// path. An extension that is not 1 to 16 letters and digits is replaced by ".db". If path has no extension,
-// ".db" is added only if the database's name contains a dot.
+// FileName returns the file name for a database's replicas: the database's name plus the extension of path. For
+// example, the database "app" at /srv/data.sqlite gets "app.sqlite".
+//
+// It falls back to ".db" in two cases:
+//   - The extension is not 1 to 16 letters and digits.
+//   - There is no extension, and the name contains a dot. A bare "v1.app" could collide with the file of a
+//     database named "v1".
 func FileName(name, path string) string {
 	switch extension := filepath.Ext(path); {
 	case fileExtension.MatchString(extension), extension == "" && !strings.Contains(name, "."):

@@ -158,8 +158,8 @@ func TestDefaultsCopy(t *testing.T) {
 	}
 }
 
-// A replica keeps the extension of the original file, unless the extension is unusual or the result could
-// collide with another database's file.
+// A replica's file name is the database's name plus the extension of the primary's file. An unusual extension
+// is replaced by ".db". The file names of two different databases must not collide.
 func TestFileNames(t *testing.T) {
 	c := Config{DBDir: "/srv"}
 	for _, test := range []struct{ name, path, want string }{

@@ -101,7 +101,9 @@ func checkArchiveFiles(url string) error {
 		return checkDirCreatable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
-		if !filepath.IsAbs(file) { // skip a path that is unset or relative to the home directory of the node's user
+		// A path that is not absolute is either empty or starts with "~/". Skip it, because the node may run as
+		// a user with a different home directory.
+		if !filepath.IsAbs(file) {
 			continue
 		}
 		if _, err := os.Stat(file); err != nil && !errors.Is(err, fs.ErrPermission) {
@@ -168,10 +170,12 @@ func realPath(path string, left int) string {
 	return realPath(to, left-1)
 }
 
-// checkDistinct rejects a file that would be replicated under two database names. That happens if two paths
-// are links to one file, or if a scan of DBDir would find the file under another name. [Config.Validate]
-// handles identical paths. If the data directory already has state for both names, checkDistinct returns a
-// warning instead of an error.
+// checkDistinct rejects a file that would be replicated under two database names. That happens if two paths are
+// links to one file, or if a scan of DBDir would find the file under another name. [Config.Validate] handles
+// identical paths.
+//
+// A node that has already been replicating both names must still be able to start. In that case checkDistinct
+// returns a warning instead of an error.
 func (c Config) checkDistinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
@@ -199,13 +203,14 @@ func (c Config) checkDistinct() (doubled []string, err error) {
 	return doubled, errors.Join(errs...)
 }
 
-// CheckFolders returns an error for each new database whose parent directory does not exist, since its path
-// is probably wrong. [Config.Check] does not call it, so that a configuration can be checked before the
-// directories exist.
+// CheckFolders catches mistyped database paths: it returns an error if the parent directory of a new database
+// does not exist. It skips directories that it lacks permission to inspect.
 //
-// It checks nothing if the node has peers, and skips databases that already have state, because the
-// directories of replicas are created automatically. It also skips directories that it lacks permission to
-// inspect.
+// The directory of a replica is created automatically, so a database that may be a replica is exempt. That
+// covers all databases of a node with peers, and any database that the data directory already knows.
+//
+// [Config.Check] does not include this check, so that a configuration can be validated before the directories
+// exist.
 func (c Config) CheckFolders() error {
 	var errs []error
 	for _, db := range c.Databases {

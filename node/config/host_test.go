@@ -43,8 +43,8 @@ func TestOneFileTwice(t *testing.T) {
 	}
 }
 
-// A file that is configured as two databases is accepted, with a warning, only if the data directory
-// already has state for both.
+// Configuring one file as two databases is an error. But if the node has already been replicating the file
+// under both names, it only gets a warning.
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}

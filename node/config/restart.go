@@ -25,7 +25,8 @@ func NeedRestart(have, next Config) (names []string) {
 			names = append(names, flagOf(field.Name))
 		}
 	}
-	return slices.Compact(names) // adjacent fields may share a flag
+	// Neighboring fields of Config can belong to the same command-line flag. List such a flag only once.
+	return slices.Compact(names)
 }
 
 // flagNames maps Config fields to their flag names, for the cases in which flagOf cannot derive the flag from

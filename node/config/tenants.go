@@ -20,9 +20,10 @@ const (
 	MaxNesting = 8
 )
 
-// UnfitPart returns why a directory or file name cannot be part of a nested database's name, or "" if it
-// can. A part must not contain FolderMark or start or end with "-", because the path could then not be
-// reconstructed from the database name.
+// UnfitPart returns why a directory or file name cannot be used in a database name, or "" if it can.
+//
+// A database in a subdirectory is named after its path, with "--" in place of "/": acme/app.db becomes
+// acme--app. A path element that contains "--", or starts or ends with "-", would make that name ambiguous.
 func UnfitPart(name string) string {
 	if strings.Contains(name, FolderMark) || strings.HasPrefix(name, "-") || strings.HasSuffix(name, "-") {
 		return fmt.Sprintf("%q contains %q, which separates directories in database names, or starts or ends with -; rename it",
@@ -32,8 +33,9 @@ func UnfitPart(name string) string {
 	return ""
 }
 
-// tenantPath converts a database name such as TENANT--app to its path relative to DBDir, TENANT/app,
-// without an extension. It returns the name unchanged if no file in a subdirectory could have that name.
+// tenantPath converts a database name such as acme--app to the path acme/app, relative to the database
+// directory and without an extension. If the name does not split into acceptable path elements, as with
+// "a---b", it is returned unchanged.
 func tenantPath(name string) string {
 	parts := strings.Split(name, FolderMark)
 	if !scanned(parts) {

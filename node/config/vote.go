@@ -11,8 +11,9 @@ import (
 // compare-and-swap.
 var ErrCannotVote = errors.New("this archive cannot vote")
 
-// MayVote returns an error if an archive URL is invalid or names storage that can never act as a voter
-// (SFTP).
+// MayVote checks whether the storage at an archive URL could serve as the tiebreaking third voter of a two-host
+// cluster. The hosts obtain that vote through conditional writes, which SFTP lacks. MayVote therefore returns
+// an error for an SFTP URL, as well as for an invalid one.
 func MayVote(url string) error {
 	at, err := opener.Parse(url)
 	if err != nil {
@@ -26,7 +27,9 @@ func MayVote(url string) error {
 	return nil
 }
 
-// validateVote checks that an archive is configured and is able to vote.
+// validateVote checks the --archive-votes setting, which makes the archive's storage the tiebreaker in
+// elections between two hosts. The setting requires an archive on a kind of storage that supports conditional
+// writes.
 func (c Config) validateVote() error {
 	if c.Archive == "" {
 		return errors.New("--archive-votes requires --archive")

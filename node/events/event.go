@@ -17,14 +17,15 @@ const (
 	Stopped Type = "stopped"
 	// Role means that this node's role changed from Was to Role. Reason explains why.
 	Role Type = "role"
-	// Primary means that the cluster's primary changed from the node named Was to the node named Primary.
+	// Primary means that the cluster has a new primary. Event.Primary names the new primary, and Event.Was
+	// names the old one.
 	Primary Type = "primary"
-	// Member means that the node named Member joined, left, died, came back, or gained or lost its vote. Change
-	// says which.
+	// Member means that a node joined, left, died, came back, or gained or lost its vote. Event.Member names
+	// the node, and Event.Change says what happened.
 	Member Type = "member"
-	// Database is the type of an event about one database. Either the database was added to or removed from the
-	// cluster, or its state on this node changed. Event.Change says which. For a state change, Event.Was holds
-	// the old state and Event.State the new one.
+	// Database means that a database was added to or removed from the cluster, or that its state on this node
+	// changed. Event.Change says which. For a state change, Event.Was holds the old state and Event.State the
+	// new one.
 	Database Type = "database"
 	// Commit means that local readers now see a database's commits up to Event.TXID. Event.Commits counts the
 	// commits since the database's previous Commit event, and is zero in the first one after the node starts.
@@ -98,7 +99,7 @@ type Event struct {
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
 	TXID     string `json:"txid,omitempty"`     // transaction ID, 16 hex digits
-	Bookmark string `json:"bookmark,omitempty"` // string that identifies the commit TXID, so that a client can wait for it
+	Bookmark string `json:"bookmark,omitempty"` // string that a client can use to wait until a node has this event's commit
 	Commits  uint64 `json:"commits,omitempty"`
 	Tables   Tables `json:"tables,omitempty"` // tables that the commits may have touched
 	Pages    int    `json:"pages,omitempty"`

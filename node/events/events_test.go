@@ -51,8 +51,11 @@ func TestSince(t *testing.T) {
 		gap   bool
 	}{
 		{0, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
-		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},  // role event 2 was evicted
-		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false}, // commit event 3 was evicted, but missed commit events do not count as a gap
+		// A reader that resumes after event 1 is told of a gap, because event 2 is no longer retained.
+		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},
+		// Event 3 is no longer retained either, but it is a commit event. Readers are not told about missed
+		// commit events.
+		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
 		{6, "7 commit c3\n8 role r3\n", false},
 		{8, "", false},
 		{9, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true}, // an ID that this log has not assigned

@@ -18,12 +18,14 @@ import (
 const idBlock = 4096
 
 // fileVersion is the format version of the events file. New event types and fields do not change it. A file
-// with a newer version is rejected, because misreading which event IDs it has reserved could cause IDs to
-// be reused.
+// with a newer version is rejected: the file records which event IDs may already be in use, and misreading that
+// could produce duplicate IDs.
 const fileVersion = 1
 
-// reservation is a line in the events file which records that all IDs up to Reserved may have been
-// assigned. The first line is always a reservation and carries the file version; a missing version means 1.
+// reservation is a line in the events file that claims event IDs in advance, up to Reserved. After a crash,
+// numbering continues above that value, so the IDs of events that never reached the disk are not reused.
+//
+// The first line of the file is always a reservation and carries the format version. A missing version means 1.
 type reservation struct {
 	Version  int    `json:"version,omitempty"`
 	Reserved uint64 `json:"reserved"`
@@ -91,8 +93,8 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	}
 }
 
-// rewrite atomically and durably replaces the file. The new file holds a line with the highest reserved event
-// ID, followed by the given events.
+// rewrite atomically and durably replaces the file with one that holds the given events. It carries over the
+// record of which event IDs may be in use, so that a restart does not assign them again.
 func (f *file) rewrite(events []Event) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")
 	if err != nil {

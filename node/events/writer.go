@@ -17,7 +17,7 @@ type storage interface {
 	// rewrite durably replaces all stored events with the given ones. It also records the highest ID passed to
 	// reserve, even if that call failed.
 	rewrite(events []Event) error
-	// length returns the number of stored lines. Each line is an event or a record of reserved event IDs.
+	// length returns the number of stored lines, counting both events and bookkeeping lines.
 	length() int
 	close() error
 }
@@ -27,18 +27,20 @@ type storage interface {
 type writer struct {
 	storage  storage
 	retained func() []Event // returns the events that the storage must still hold after it is rewritten
-	// maxLines is how many lines the storage may hold before it is rewritten without the old events. It also
-	// limits the number of queued events in the pending field.
+	// maxLines is how long the events file may grow before it is rewritten without its old events. It also
+	// limits how many events may wait in memory to be written.
 	maxLines int
 	logger   *slog.Logger
 	done     chan struct{} // closed when the goroutine exits
 	err      error         // error from closing the storage; valid once done is closed
 
 	mu      sync.Mutex
-	pending []Event       // guarded by mu
-	newest  uint64        // ID of the newest event, which may be a commit event; guarded by mu
-	closed  bool          // guarded by mu
-	wake    chan struct{} // signaled when there is work; buffered
+	pending []Event // guarded by mu
+	// newest is the highest event ID assigned so far. It includes events that are never written to disk,
+	// because their IDs must not be reused after a restart either. Guarded by mu.
+	newest uint64
+	closed bool          // guarded by mu
+	wake   chan struct{} // signaled when there is work; buffered
 }
 
 func startWriter(s storage, retained func() []Event, maxLines int, logger *slog.Logger) *writer {
@@ -113,8 +115,9 @@ func (w *writer) write(events []Event, newest uint64) error {
 		return err
 	}
 	if w.storage.length()+len(events) > w.maxLines {
-		// The storage is full, so rewrite it with only the events that the log still retains. Those may include
-		// events that are still queued and will be appended again; parse skips such duplicates.
+		// The file is full, so rewrite it with just the events that are still retained in memory. Some of those
+		// may still be queued, and will be appended a second time. That is harmless, because loading the file
+		// skips duplicates.
 		return w.storage.rewrite(w.retained())
 	}
 	for _, e := range events {
