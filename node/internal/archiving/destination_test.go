@@ -34,7 +34,8 @@ func TestDestinationMarkers(t *testing.T) {
 	}
 	a, b := "file://"+dir+"/a", "file://"+dir+"/b"
 	dbtest.Must(t, os.MkdirAll(filepath.Join(dir, "archive"), 0o700))
-	// Record destination a in the only file that earlier lsnode versions use to remember a destination.
+	// Simulate a data directory from an earlier lsnode version, which remembered a single archive URL in the
+	// file "known".
 	dbtest.Must(t, os.WriteFile(filepath.Join(dir, "archive", "known"), []byte(a), 0o600))
 	wantMarkers("before", "a", a, b)
 	for _, s := range destinations(b, a)[:1] { // Record only destination b, as if destination a were unreachable.

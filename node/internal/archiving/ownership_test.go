@@ -53,7 +53,9 @@ type namedStore struct {
 
 func (s namedStore) URL() string { return s.url }
 
-// A bootstrap drops a destination that hangs after its first response, but not one that is merely slow.
+// An archive is stored in two destinations, and a new cluster is bootstrapped from it. If one destination
+// responds at first but then hangs, the bootstrap continues without it. A read that is merely slow must not
+// cause a destination to be dropped.
 func TestOwnershipDestinationHangsLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte(strings.Repeat("k", 32))

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower uses the archive state that the primary reported only if it is recent, from the current term, and
-// about the same destination. Destinations are matched by URL, except when both nodes have just one.
+// A follower learns the health of the archive from the primary's reports. It must show "unknown" unless it has
+// a recent report from the current epoch that covers its own archive URL. The URLs may differ if both nodes are
+// configured with just one.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {

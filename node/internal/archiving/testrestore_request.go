@@ -25,8 +25,11 @@ const (
 // TestRestoreCall sends one request to the node with the given ID.
 type TestRestoreCall func(ctx context.Context, node string, q TestRestoreRequest, a *TestRestoreResponse) error
 
-// DelegateTestRestore tries the nodes in order until one completes the test restore, and returns its
-// result. An error matches [restore.ErrDamaged], [ErrNoTestRestoreNode] or ctx.Err().
+// DelegateTestRestore has another node verify the archive by restoring a database and discarding the data. It
+// tries the nodes in order until one completes that test, and returns the result.
+//
+// The error wraps [restore.ErrDamaged] if the test found damage, and [ErrNoTestRestoreNode] if no node could
+// complete it. If ctx ends the search, the error is ctx.Err().
 func DelegateTestRestore(ctx context.Context, nodes []string, call TestRestoreCall, q TestRestoreRequest) (restore.Result, error) {
 	errs := []error{ErrNoTestRestoreNode}
 	for _, node := range nodes {

@@ -120,7 +120,8 @@ func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	return job
 }
 
-// release frees the runner for the next job, unless another job has already replaced the given one.
+// release removes a finished or abandoned job from the runner, so that the next job can start. It can be called
+// twice for the same job, and never removes a newer one.
 func (r *TestRestoreRunner) release(old *testRestoreJob) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -21,8 +21,8 @@ import (
 const MethodVerdict = "node.archive"
 
 const (
-	// verdictPollInterval is how often a node polls the primary. The primary reuses a response for half as
-	// long.
+	// verdictPollInterval is how often a follower asks the primary about the health of the archive. The primary
+	// caches its answer for half of this interval.
 	verdictPollInterval = time.Second
 	// verdictTimeout limits one request to the primary for the archive's state.
 	verdictTimeout = 3 * time.Second
@@ -78,8 +78,8 @@ func (v *verdicts) forDestination(url string, count int, primary state.Primary, 
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")
 	}
-	// If this node and the primary each have one destination, assume that it is the same one, even if the URLs
-	// differ.
+	// The same archive can have different URLs on different hosts. If this node and the primary are each
+	// configured with a single archive destination, assume that both mean the same one.
 	if count == 1 && len(v.Places) == 1 {
 		return v.Places[0]
 	}

@@ -58,9 +58,9 @@ func (k *runningFeed) FollowFilter(ctx context.Context, since string, filter cha
 // errUnregistered is the context cause when a feed stops because its database was unregistered.
 var errUnregistered = fmt.Errorf("%w: it was unregistered; register it again to stream its changes", api.ErrUnknownDatabase)
 
-// followClient is like FollowFilter, but returns [errUnregistered] if the feed was stopped because its
-// database was unregistered. If the feed stops because the node shuts down, the result is a plain
-// cancellation, and the client can resume later or on another node.
+// followClient streams a database's row changes to a client. If the stream stops because the database was
+// unregistered, it returns [errUnregistered]. If the node shuts down, the result is a plain cancellation, and
+// the client can resume later or on another node.
 func (k *runningFeed) followClient(ctx context.Context, since string, filter changelog.Filter,
 	send func(changelog.Event) error) error {
 	err := k.FollowFilter(ctx, since, filter, send)
@@ -227,9 +227,12 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 	return d.Progress.Committed()
 }
 
-// CanPause implements [changelog.Database]. A primary with live followers may let its change log lag, to
-// give priority to the application's writes. CanPause returns true on such a primary until the transaction
-// log has grown by a quarter of its size limit since the given position.
+// CanPause implements [changelog.Database]. It reports whether this node may stop recording row changes at the
+// given position for now, to give priority to the application's writes.
+//
+// Only a primary may pause, and only while a live follower also receives its commits. Catching up later
+// requires those commits to be in the transaction log still. The pause therefore ends when that log has grown
+// by a quarter of its size limit.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4

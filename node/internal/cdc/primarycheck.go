@@ -26,8 +26,9 @@ type sinksResponse struct {
 	Sinks map[string][]string `json:"sinks"`
 }
 
-// missing returns the setting that the responding node would need in order to deliver the row changes of db to
-// the named sink. It returns "" if nothing is missing.
+// missing checks whether the node that sent r is configured to deliver the row changes of db to the named sink.
+// A sink is an external receiver of row changes. The result is the command-line option that the node lacks, or
+// "" if it lacks none.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -60,13 +61,14 @@ type primaryCheck struct {
 	epoch    uint64
 	name     string        // name of the primary; guarded by mu
 	response sinksResponse // guarded by mu
-	// since records, by sink and database, when this node first noticed that the primary is not configured to
-	// deliver the changes. Guarded by mu.
+	// since has an entry for each pair of sink and database that is configured on this node but not on the
+	// primary. The value is when this node first noticed the mismatch. Guarded by mu.
 	since map[sink.Pair]time.Time
 }
 
-// problem returns an error if the primary of the given epoch is known to lack a setting for sending the row
-// changes of db to the named sink. It also returns the time at which this node first noticed that.
+// problem returns an error if the last check found that the primary is not configured to send the row changes
+// of db to the named sink. It also returns when this node first noticed that. A check from a different epoch is
+// ignored.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -80,8 +82,8 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 }
 
 // record stores the primary's sink configuration and compares it with this node's. Each element of pairs names
-// a sink and a database whose changes this node would send to that sink. The result is true if the primary
-// omits a pair that was not missing in the previous call.
+// a database and a sink to which this node would send the database's row changes. record notes the pairs that
+// the primary lacks, and returns true if any of them is newly missing.
 func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

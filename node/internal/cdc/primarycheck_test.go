@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// If the primary is not configured for one of a follower's sinks, the follower reports the missing setting. The
-// report does not carry over to the next primary.
+// Only the primary delivers row changes to external sinks. If a sink is configured on a follower but not on the
+// primary, the follower returns an error that names the missing option. The error no longer applies once the
+// epoch changes.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

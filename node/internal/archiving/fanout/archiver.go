@@ -41,7 +41,8 @@ func (a *Archiver) At(index int) *archiver.Archiver { return a.destinations[inde
 // Database holds one database's handle in each destination's archiver.
 type Database []*archiver.Database
 
-// Database registers the named database with each archiver if necessary, and returns its handles.
+// Database returns the named database's handles, one from the archiver of each archive destination. It
+// registers the database with those archivers if necessary.
 func (a *Archiver) Database(name string) (d Database) {
 	for _, p := range a.destinations {
 		d = append(d, p.Database(name))
@@ -69,8 +70,8 @@ func (a *Archiver) Forget(name string) {
 
 // SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	// All archivers reject the same policies. An error thus comes from the first archiver, before any of them
-	// has changed.
+	// A policy that one archiver accepts is valid for all of them. So only the first call can fail, and the
+	// policy is never applied to just some archivers.
 	for _, p := range a.destinations {
 		if err := p.SetPolicy(policy); err != nil {
 			return err
@@ -87,11 +88,11 @@ func (a *Archiver) Status(name string) (all []archiver.Status) {
 	return all
 }
 
-// PinRestorePoint asks every destination to make txid, the last logged transaction, a restore point.
+// PinRestorePoint asks every archive destination to make the transaction txid a restore point. It must be the
+// newest transaction in the log.
 //
-// A destination remembers only one requested restore point. If it has not archived the previous one yet, it
-// forgets that one. Call [Archiver.Flush] first, so that at least one destination has archived the previous
-// restore point.
+// A new request replaces an earlier request that has not been uploaded yet. To avoid losing the earlier restore
+// point, call [Archiver.Flush] first. That uploads it to at least one destination.
 func (a *Archiver) PinRestorePoint(ctx context.Context, name string, txid walstream.TXID) error {
 	for _, p := range a.destinations {
 		if err := p.Keep(ctx, name, txid); err != nil {

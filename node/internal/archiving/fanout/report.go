@@ -20,11 +20,11 @@ func ID(url string) string {
 
 // progressRecord is one database's archive progress as stored in the replicated state.
 type progressRecord struct {
-	// Report is the archive progress at the first destination of the primary that stored this progressRecord.
-	// Earlier lsnode versions read only this field.
+	// Report says how far the database has been archived in the primary's first archive destination. Earlier
+	// lsnode versions read only this field.
 	archiver.Report
-	// Place is the ID of the destination that Report describes. It is empty if the progressRecord was written
-	// by an earlier lsnode version, which supports only one destination.
+	// Place is the ID of the primary's first archive destination. It is empty in records from earlier lsnode
+	// versions, which support only one destination.
 	Place  string                     `json:"place,omitempty"`
 	Others map[string]archiver.Report `json:"others,omitempty"`
 }
@@ -50,8 +50,8 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// This node has one destination, and the stored progress also covers just one. Assume that they are the
-	// same destination under different URLs.
+	// The IDs do not match, but this node has a single archive destination and the record describes a single
+	// one. Assume that it is the same destination under a different URL.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}
@@ -89,8 +89,9 @@ func (r *Reports) Get(db string, index int) (archiver.Report, error) {
 	return t.reportFor(r.ids, r.ids[index]), err
 }
 
-// Publish records the progress of a database at the destination with the given index. It preserves the
-// reports of this node's other destinations and drops those of unknown destinations.
+// Publish records in the replicated state how far a database has been archived in one archive destination,
+// selected by index. It keeps the entries of this node's other destinations, and drops the entries of
+// destinations that are not configured here.
 func (r *Reports) Publish(ctx context.Context, db string, index int, report archiver.Report) error {
 	last := r.slot(db)
 	var prev progressRecord
@@ -132,8 +133,8 @@ func (r *Reports) slot(db string) chan progressRecord {
 	last := r.slots[db]
 	if last == nil {
 		last = make(chan progressRecord, 1)
-		// Ignore stored progress that cannot be decoded, because Publish overwrites it. [Reports.Get] returns
-		// the decoding error to its callers.
+		// If the stored progress cannot be decoded, ignore the error. The next call to Publish replaces the bad
+		// record.
 		t, _ := parse(r.load(db))
 		last <- t
 		r.slots[db] = last
@@ -146,8 +147,8 @@ func (t progressRecord) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Report.Encode sets the format version only in its output. Decode that output, so that t is marshaled with
-	// the version.
+	// The encoded record must include the format version. Report.Encode writes the version to its JSON but does
+	// not set it in the struct. Decode that JSON back into the struct to set the field.
 	if err := json.Unmarshal(head, &t.Report); err != nil {
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}

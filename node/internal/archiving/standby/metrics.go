@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// Metrics returns the handler for GET /metrics. The replica's metrics are named lsnode_copy_*, unlike those of
-// a cluster node. With the same names, alerting rules written for nodes could fire, because a standby has no
-// guard process and no nearby primary.
+// Metrics returns the handler for GET /metrics. A standby is a replica that follows the archive and is not a
+// cluster member. Alerts written for cluster nodes, such as one for a missing primary, do not apply to it. Its
+// replica metrics therefore have their own names, lsnode_copy_*.
 func (s *Standby) Metrics() http.Handler {
 	registry := prometheus.NewRegistry()
 	labels := prometheus.Labels{"database": s.database}

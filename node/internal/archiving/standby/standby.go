@@ -21,8 +21,9 @@ import (
 
 // Standby serves the status of one database replica that follows an archive. It is safe for concurrent use.
 type Standby struct {
-	// Backend is embedded only to satisfy the interface, and stays nil. The methods that Standby does not
-	// define are never called, because their endpoints require a token and a standby accepts none.
+	// Backend is always nil. It is embedded so that Standby satisfies api.Backend without defining every
+	// method. The missing methods are never called: their API endpoints require a token, and this server
+	// accepts no tokens.
 	api.Backend
 
 	name, version, database string
@@ -109,8 +110,8 @@ func (s *Standby) Ready() error {
 	return nil
 }
 
-// Wait implements [api.Backend]. It always fails: without the cluster's failover history, a standby cannot
-// determine whether it has a bookmark's commit.
+// Wait implements [api.Backend]. It always fails, because a standby cannot check a bookmark. The bookmark's
+// commit may have been lost in a failover, and a standby lacks the cluster's failover history to find out.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 	return fmt.Errorf("%w: a replica that follows an archive cannot check bookmarks because it does not "+
 		"know the cluster's timeline; "+

@@ -17,8 +17,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Archive lets a cluster of two hosts use the archive's first destination as its third voter. It implements
-// [cluster.Archive].
+// Archive lets a cluster of two hosts keep a majority when one host fails. It does so by using the archive's
+// object store as a third voter. If the archive has several destinations, only the first is used. Archive
+// implements [cluster.Archive].
 type Archive struct {
 	Config *config.Config
 
@@ -39,15 +40,16 @@ func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Start supplies the node's components and unblocks requests to the object store. Requests wait for Start
-// because one of those components counts them for the node's metrics.
+// Start completes the initialization of v, once the node has created r and a. Any attempt to open the object
+// store blocks until Start is called.
 func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
 }
 
-// rawStore returns the object store of the archive's first destination, and opens it on first use. The store
-// does not apply the archive's encryption, because this node encrypts the voter's objects with a separate key.
+// rawStore returns the object store that acts as the cluster's third voter, and opens it on first use. That
+// store is the archive's first destination. It is opened without the archive's encryption, because the data
+// written for voting is already encrypted with a separate key.
 func (v *Archive) rawStore(ctx context.Context) (store.Store, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

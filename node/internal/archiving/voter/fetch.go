@@ -60,8 +60,8 @@ func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstre
 		Until: target.Position})
 }
 
-// restoreToTemp restores the newest state of a database from the first destination into an unnamed
-// temporary file.
+// restoreToTemp restores the newest archived state of a database into an unnamed temporary file. If the archive
+// is written to several destinations, it reads only the first.
 func (v *Archive) restoreToTemp(ctx context.Context, d *database.Database) (_ *voterlog.TempDatabase, err error) {
 	point, err := v.archives.FindIn(ctx, v.archives.RestoreSources()[:1], d.Name, restore.Target{}, restore.Patience)
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen means that the primary has not opened a database yet, or does not yet know how much of it is
-// archived. The archive may already have the database, so the primary postpones uploading a full copy.
+// errNotOpen means that it is too early to upload a full copy of a database. The primary has not opened the
+// database yet, or has not found out how much of it is archived. The upload is postponed, because it is
+// unnecessary if the archive turns out to have the database.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// The status says that the cluster can survive the loss of one host only while both hosts are alive and the
-// archive, as third voter, is reachable.
+// In a cluster of two hosts, the archive's object store can act as third voter. The status must report that one
+// host may fail if both hosts are alive and the store is reachable. In the other cases it must report that no
+// host may fail.
 func TestVoting(t *testing.T) {
 	for name, c := range map[string]struct {
 		vote cluster.ArchiveVote

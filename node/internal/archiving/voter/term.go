@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns a database's newest position in the archive's first destination, according to this
-// term's archiver. It returns zero if there is no archiver, or if this node's log does not contain that
-// position.
+// archivedPosition returns the position up to which a database has been uploaded to the archive's first
+// destination. It returns zero if no archiver is running, or if the last uploaded commit is not in this node's
+// transaction log.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -31,16 +31,19 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart chooses which of a database's commits to store in the archive voter (the object store that casts
-// the third vote): those after the returned position. Normally that is the last archived position. If another
-// host is further behind and the log still has its position, tailStart returns that position instead. A host
-// that was briefly down can then catch up from the voter.
+// tailStart returns the position after which the primary stores a database's commits in the archive voter. The
+// archive voter is an object store that acts as third voter, and it holds recent commits separately from the
+// regular archive.
+//
+// Normally the voter's commits start where the regular archive ends. They start earlier if another host is
+// further behind and the transaction log still reaches back that far. A host that was briefly down can then
+// catch up from the voter.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// A new primary logs an epoch record, which changes the epoch but not the TXID. The archive's segments omit
-	// such records, so they must be stored with the unarchived commits. Move the result back to before any
-	// epoch records at this TXID.
+	// A new primary logs an epoch record, which changes the epoch but not the TXID. The regular archive omits
+	// such records, so they must be stored with the recent commits. Step the start position back over any epoch
+	// records at this TXID to include them.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -120,8 +123,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// Publish stores the key with which a restore decrypts the unarchived commits. The key is secret, so
-		// Publish uses a store that applies the archive's encryption, if there is any.
+		// Publish uploads the secret that a restore needs to decrypt the commits stored for voting. It opens
+		// the store with the archive's encryption, if there is any, to protect that secret.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -151,18 +154,19 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	return h.currentBuilder().Held(old)
 }
 
-// sweepInterval is the minimum time between two cleanups of an archive voter's unreferenced objects.
+// sweepInterval is the minimum time between two sweeps. A sweep deletes obsolete uploads from the object store
+// that acts as the cluster's third voter.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes, in the background, uploaded commits that the archive voter (the object store that casts the
-// third vote) no longer needs. It runs at most once per sweepInterval for a given voter. The argument lists the
-// commits that the voter stores now.
+// sweep deletes obsolete uploads from the archive voter, an object store that acts as the cluster's third
+// voter. The argument lists the commits that the voter still needs. sweep works in the background, at most once
+// per sweepInterval for a given voter.
 //
 // An object is deleted only if the previous sweep already saw it unreferenced. Recent uploads and recently
 // dropped commits therefore stay available to a running restore.
 //
-// That delay also protects the uploads of a later primary. This node's term ends soon after another primary
-// takes over, so it cannot sweep twice after those uploads.
+// The same rule keeps a deposed primary from deleting its successor's uploads. It would need two sweeps to do
+// so, and its term ends before the second one is due.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -195,18 +199,18 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until the primary needs the archive's vote for a quorum and the object store is ready
-// for another write.
+// awaitWritable blocks until the primary should write commits to the object store that acts as third voter.
+// That write is needed when the other host is down or too slow to complete a quorum. awaitWritable also waits
+// until the store is ready for another write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable stores the commits up to the given positions in the archive voter (the object store that casts
-// the third vote). It then calls onDurable with the positions that the voter has, which may be earlier than
-// requested. It does for the archive what a [quorum.RequestFunc] does for a host. The caller must call
-// [termState.awaitWritable] first.
+// requestDurable stores the commits up to the given positions in the object store that acts as third voter, so
+// that they count toward a quorum. It then calls onDurable with the positions that the store has, which may be
+// earlier than requested. The caller must call [termState.awaitWritable] first.
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -234,9 +238,9 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare gets the named databases' new commits ready for storage in the archive voter (the object store that
-// casts the third vote). It handles the databases concurrently, and uploads large commits as separate objects.
-// It returns an error for each database that is not ready.
+// An object store that acts as third voter must store a commit before it counts toward that commit's quorum.
+// prepare does the slow part of this: it reads the named databases' new commits and uploads the large ones. It
+// handles the databases concurrently, and returns an error for each one that is not ready.
 //
 // Once one database is ready, prepare waits at most batchDelay for the rest, so that a slow upload does not
 // delay the other databases. Unfinished uploads continue in the background, and a later call uses their
@@ -253,7 +257,8 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 		notReady[db] = errSlow
 		h.work.Go(func() { done <- result{db, builder.Prepare(ctx, h.term.Ctx, db, held[db])} })
 	}
-	var deadline <-chan time.Time // set when the first database is ready
+	// Once one database's commits have been prepared, this timer limits the wait for the other databases.
+	var deadline <-chan time.Time
 	for range names {
 		select {
 		case one := <-done:
@@ -284,12 +289,15 @@ const batchDelay = 20 * time.Millisecond
 var errSlow = errors.New("the upload to the archive voter is still in progress")
 
 // slowDiskTimeout is how long the primary waits for a responsive peer to get a commit on disk. After that, the
-// primary uses the archive's vote to reach a quorum without that peer.
+// primary reaches a quorum without the peer, by writing the commit to the object store that acts as third
+// voter.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up the state for a new term as primary, and returns two functions for the term's
-// [quorum.Barrier]. The first asks a voter, whether a host or the archive, to make commits durable. The second
-// blocks until a voter can accept such a request. It never blocks for a host.
+// BeginTerm sets up the state for a new term as primary. It returns two functions with which the primary gets
+// commits onto a quorum of voters. A voter is either another host or the archive's object store.
+//
+// The first function asks a voter to make commits durable. The second blocks until a voter can accept such a
+// request. It never blocks for a host.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

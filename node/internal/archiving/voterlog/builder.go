@@ -29,21 +29,23 @@ type Config struct {
 	Log Log
 	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns the position after which the Builder starts collecting a database's commits. The archive has
-	// every commit up to that position, in the current primary's history. From returns zero if this host's log
-	// does not continue from any archived position.
+	// From returns the position after which to start collecting a database's commits from this host's log. The
+	// archive must already have every commit up to that position. From returns zero if the log does not connect
+	// to the archive, in which case the full database is uploaded.
 	From func(db string) walstream.Position
-	// Snapshot returns the full database as one transaction that writes every page. It returns only once this
-	// host's log has the snapshot's position on disk. The Builder calls done after reading the pages.
+	// Snapshot returns the full database as one transaction that writes every page. Before it returns, the
+	// commits that the snapshot includes must be durable in this host's transaction log. The caller calls done
+	// after reading the pages.
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
-	// Archived returns the position up to which the archive is known to have a database.
+	// Archived returns the position of the database's last commit that is known to be archived.
 	Archived func(db string) walstream.Position
-	// Publish stores a secret that a restore needs to decrypt the unarchived commits. The key argument is the
-	// object's name, and the reader argument is the secret. Publish must apply the archive's own encryption, so
-	// that only readers of the archive can read the secret.
+	// Publish stores a decryption secret in the object store. A restore needs the secret to read the commits
+	// that were uploaded with Put. The key argument is the object's name, and the last argument is the secret.
+	// Publish must apply the archive's own encryption, so that only readers of the archive can read the secret.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the archive voter's ID
-	Key     []byte // the archive voter's encryption key
+	// Key encrypts the log records that are written to the object store.
+	Key []byte
 }
 
 // Size limits for the log records that are stored in the archive voter (the object store that casts the third
@@ -52,12 +54,12 @@ const (
 	// maxInline is the size in bytes of the largest chunk of log records that is embedded in the archive
 	// voter's state object. Larger chunks become separate objects.
 	maxInline = 32 << 10
-	// A chunk of log records of up to alwaysInline bytes is always embedded in the archive voter's state
-	// object, even if the total limit for embedded chunks is reached. A separate object would cost more.
+	// Small chunks of log records are embedded in one shared object, which avoids an upload per chunk. The
+	// total size of embedded chunks is limited. A chunk of up to alwaysInline bytes is exempt from that limit,
+	// because a separate upload would cost more.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the bytes of log records, across all databases, that are embedded in the archive
-	// voter's state object. Small chunks, of up to alwaysInline bytes each, are embedded even beyond this
-	// limit.
+	// Small chunks of log records, from all databases, are embedded in one shared object. maxTotalInline limits
+	// their total size in bytes. Beyond it, only chunks of up to alwaysInline bytes are still embedded.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
@@ -75,8 +77,9 @@ type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// tails holds, by database, the log records that Prepare has collected. Any objects that they reference are
-	// completely uploaded. Guarded by mu.
+	// tails holds each database's recent log records, as collected by the last successful call to Prepare.
+	// Large records are represented by the names of uploaded objects, and those uploads are complete. Guarded
+	// by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
@@ -94,15 +97,15 @@ func NewBuilder(cfg Config) *Builder {
 		snapshotSlots: make(chan struct{}, snapshotConcurrency)}
 }
 
-// Voter returns the ID of the archive voter that m works for.
+// Voter returns [Config.ID], the cluster's voter ID for the object store in which the commits are stored.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare collects a database's log records, up to the durable end of this host's log, for storage in the
-// archive voter (the object store that casts the third vote). It uploads large chunks as separate objects. The
-// held argument lists the records that the voter stores now.
+// Prepare collects a database's new, durable log records, so that they can be stored in the object store that
+// acts as third voter. It uploads large chunks as separate objects. The last argument lists the records that
+// the store already has.
 //
-// Canceling the term context aborts the work. Canceling ctx only aborts the wait for a concurrent Prepare of
-// the same database.
+// Canceling the first context only aborts the wait for a concurrent Prepare of the same database. Canceling the
+// second context aborts the work itself.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -124,7 +127,9 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 	parts, err := m.buildParts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
-		delete(m.tails, db) // the next Prepare starts over from the commits that are already stored or archived
+		// Forget the log records collected so far, so that the next call rebuilds the list from what the object
+		// store has.
+		delete(m.tails, db)
 		m.mu.Unlock()
 		return fmt.Errorf("store commits of %s in the archive voter: %w", db, err)
 	}
@@ -155,10 +160,12 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the log records that Prepare starts from. To avoid uploading anything twice, it reuses
-// the records that are already stored (the held argument) if two conditions are met. This host's log must
-// continue from their end, and each of their unarchived objects must have a copy that a restore can decrypt.
-// Otherwise initialTail returns an empty list that starts at [Config.From].
+// initialTail returns the list of log records that Prepare extends for a database. Its last argument is the
+// list that the object store already has. To avoid uploading anything twice, initialTail reuses that list if
+// possible. Otherwise it returns an empty list that starts at [Config.From].
+//
+// The stored list can be reused if this host's log continues from its end. It must also be usable for a
+// restore, which needs its own copy of each uploaded chunk that is not archived yet.
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -181,9 +188,9 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// A large transaction spans several parts (chunks of log records) with the same end position, To. Dropping
-	// one part sets t.Archived to that position. Comparing To with t.Archived therefore drops the rest of the
-	// transaction.
+	// Drop the oldest archived chunks while a limit is exceeded. The last condition avoids stopping in the
+	// middle of a transaction. All chunks of a transaction have the same end position, so the loop continues
+	// while the next chunk ends where the dropped one did.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -192,8 +199,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inlineBytes returns the total size of the prepared log records that are embedded in the archive voter's state
-// object instead of being uploaded separately. It counts all databases.
+// inlineBytes returns the total size, across all databases, of the collected log records that are stored
+// inline. Inline records are small chunks that share one object instead of being uploaded separately.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -213,7 +220,9 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		return nil, nil
 	}
 	var buf []byte
-	finished := 0 // number of chunks in parts whose end position (To) is set
+	// A chunk's end position is known only when its transaction ends. This counts the chunks whose end position
+	// has been filled in.
+	finished := 0
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
 			return nil, err
@@ -233,7 +242,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		if !record.Last {
 			continue
 		}
-		// A chunk of log records that was cut inside a transaction gets that transaction's end position.
+		// A transaction has ended. A position can only refer to a whole transaction, so assign this one's
+		// position to every chunk that was cut off during it.
 		for ; finished < len(parts); finished++ {
 			parts[finished].To = record.Post
 		}
@@ -254,9 +264,9 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 	return append(parts, last), nil
 }
 
-// uploadPart writes the same log records to two objects. The first is for cluster members and is encrypted with
-// the archive voter's key. The second is encrypted with a derived key that is stored in the archive, so that a
-// restore can read it without the cluster.
+// uploadPart uploads a chunk of log records twice, encrypted with different keys. The first object is for the
+// cluster's hosts and uses [Config.Key], which only they have. The second is for a restore after all hosts are
+// lost. It uses a key that is stored in the archive.
 func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -275,9 +285,9 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held returns, by database, the commits to store in the archive voter (the object store that casts the third
-// vote). The old argument lists the commits stored there now. For each database, the result of
-// [Builder.Prepare] replaces the old entry unless the old entry ends later. Held does not wait for I/O.
+// Held returns the commits that the next write to the object store should contain, by database. It starts from
+// the argument, which lists the commits stored there now, and applies the results of [Builder.Prepare]. A
+// database's last stored position never moves backward. Held does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -291,11 +301,13 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns those of the given object keys that can be deleted. It keeps:
-//   - objects referenced by the held argument or by the commits that the Builder has prepared
-//   - the object with the decryption key for restores
-//   - objects that contain pieces of an oversized voter state
-//   - all objects of a database whose Prepare is in progress
+// Unneeded returns those of the given object keys that can be deleted. The second argument lists the commits
+// that are currently stored. The following objects are still needed:
+//   - uploads that belong to those commits, or to commits that [Builder.Prepare] has collected for the next
+//     write
+//   - all uploads of a database whose Prepare is in progress
+//   - the decryption key for restores
+//   - objects in which package archivevoter stores pieces of its own state
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject
@@ -311,8 +323,8 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether the stored commits (the held argument) reach every given position. Each database's
-// commits must end in the position's epoch, at the same or a later TXID.
+// Covers reports whether a set of commits reaches the given position in every database. A database's last
+// commit must have the same epoch as the position, and the same or a higher TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

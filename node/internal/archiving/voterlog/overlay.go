@@ -17,14 +17,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Overlay wraps an archive's store so that a restore also sees commits that are not archived yet. Those commits
-// come from the archive voter (the object store that casts the third vote). They appear as additional archive
-// segments, which exist only locally. Overlay is safe for concurrent use.
+// Overlay is a view of an archive's store with extra segment files added. It is safe for concurrent use.
+//
+// When the archive acts as a cluster's third voter, it holds recent commits in a format that the restore code
+// cannot read. Overlay converts those commits to ordinary segments in local temporary storage, and presents
+// them as part of the archive.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// If the archive lacks the database, the Overlay simulates a directory for the database's segments, and
-	// virtualDir is that directory's key prefix. Otherwise it is "".
+	// virtualDir is the key prefix of a directory that is added to listings although the real store does not
+	// have it. It is needed when the archive has no directory for the database yet. Otherwise it is "".
 	virtualDir string
 }
 
@@ -35,9 +37,11 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail builds local archive segments from the source's commits after the given position. The source stores
-// its commits in chunks. A segment ends at each chunk's last commit, so that each acknowledged sync is a
-// restore point. If the position is zero, the archive lacks the database and the first segment is a snapshot.
+// addTail converts the commits after the given position into local archive segments. If the position is zero,
+// the archive lacks the database and the first segment is a snapshot.
+//
+// The primary stored the commits in batches, and may have confirmed the end of any batch to a client as
+// durable. Each batch therefore gets its own segment, which makes its last commit a restore point.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -111,9 +115,11 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns the manifest of the archive's newest epoch directory, to which the Overlay adds its local
-// segments. If the given position is zero, the archive lacks the database. The Overlay then simulates a
-// directory and its manifest.
+// manifest returns the manifest of the archive directory in which the locally built segments will appear.
+// Normally that is the directory of the database's newest epoch.
+//
+// A zero position means that the archive lacks the database. In that case, manifest makes up a directory and a
+// manifest, which exist only in this view of the store.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
@@ -185,9 +191,9 @@ func (s *Overlay) Stat(ctx context.Context, key string) (store.Object, error) {
 	return s.Store.Stat(ctx, key)
 }
 
-// List implements [store.Store]. It merges the Overlay's local segments into the underlying store's listing. If
-// both have the same key, because the commits were archived in the meantime, List returns the local segment, as
-// [Overlay.Get] does.
+// List implements [store.Store]. It lists the objects of the real store together with the segments that were
+// built locally. The primary may later upload a segment with the same key as a local one. List then returns the
+// local segment, as [Overlay.Get] does.
 func (s *Overlay) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		var virtual []segment

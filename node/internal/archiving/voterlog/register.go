@@ -15,7 +15,7 @@ type Register struct{ store.Store }
 
 var _ archivevoter.Store = Register{}
 
-// maxRegister is the size limit of an object that a store replaces atomically.
+// maxRegister is the maximum size in bytes of an object that is read and replaced through a [Register].
 const maxRegister = 1 << 20
 
 // Read implements [archivevoter.Store].

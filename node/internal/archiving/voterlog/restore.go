@@ -16,8 +16,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Restorer lets a restore include commits that are not archived yet. A primary stores such commits in the
-// archive voter (the object store that casts the third vote) while the other host is down.
+// Restorer lets a restore include recent commits that the regular archive lacks.
+//
+// A cluster of two hosts can use the archive's object store as a third voter. While one host is down, the
+// primary writes its commits to a separate area of that store before they are archived. Restorer reads them
+// from there.
 type Restorer struct {
 	Dir string // directory for temporary files
 	// Warn is called when unarchived commits are left out of a restore because they do not continue from the
@@ -25,8 +28,9 @@ type Restorer struct {
 	Warn func(error)
 }
 
-// Places wraps each archive destination with [Restorer.Open]. A restore of db then also sees the unarchived
-// commits that a primary stored there while the destination served as third voter.
+// Places wraps each archive destination so that a restore of db sees its most recent commits too. A destination
+// that acts as a cluster's third voter stores such commits separately from the regular archive. See
+// [Restorer.Open].
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -41,8 +45,8 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether st contains commits of db that a primary stored while using st as third voter. Only
-// commits that were unarchived at that time count, but the archive may have received them since.
+// Holds reports whether st has recent commits of db outside the regular archive. A primary writes such commits
+// while it uses the store as a third voter. The regular archive may have received the same commits since.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
@@ -90,9 +94,9 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 // errDiscontinuous means that the stored unarchived commits do not continue from the end of the archive.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases that have unarchived commits at any of the archive
-// destinations. A primary stores such commits in a destination that serves as third voter. Destinations that
-// cannot be opened are skipped.
+// Databases returns the sorted names of the databases that have commits in a voter log. An archive destination
+// keeps such a log of recent commits, apart from its regular backups, when it acts as a cluster's third voter.
+// Destinations that cannot be opened are skipped.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
@@ -111,9 +115,11 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// newestTail returns the unarchived commits of db from the archive voter (the third voter, whose state is
-// stored in st), and that voter's ID. It returns nil if there are none. The store may still contain the state
-// of former voters. In that case newestTail picks the voter whose commits end last.
+// newestTail returns the recent commits of db that st holds in its role as a cluster's third voter, or nil if
+// there are none. It also returns the voter ID under which they are stored.
+//
+// The store may have served under several voter IDs over time. newestTail then picks the ID with the newest
+// commit.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {
@@ -131,8 +137,9 @@ func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTa
 	return best, id, err
 }
 
-// eachVoter calls the do callback for each archive voter (a third voter that consists only of stored objects)
-// in st. It passes the voter's ID and each database's unarchived commits, encoded as a JSON [restoreTail].
+// An object store can act as a cluster's third voter, and may have done so under several voter IDs over time.
+// eachVoter calls the callback for each ID found in st. It also passes the recent commits stored under that ID,
+// as one JSON [restoreTail] per database.
 func eachVoter(ctx context.Context, st store.Store, do func(id string, tails map[string][]byte) error) error {
 	for o, err := range st.List(ctx, archivevoter.Prefix, "", true) {
 		if err != nil {

@@ -28,8 +28,8 @@ type lonePrimary struct {
 	log     *txlog.Log
 	plain   *store.Memory
 	archive store.Store // the same store as plain, wrapped with the archive's encryption if there is any
-	// archived is the last archived TXID as reported to the Builder. It is 0 if the primary's log starts after
-	// the end of the archive.
+	// archived is the last TXID that the simulated primary believes to be archived. It is 0 in tests in which
+	// there is a gap between the archive and the primary's log.
 	archived walstream.TXID
 	voter    *archivevoter.Voter
 	key      []byte
@@ -40,7 +40,8 @@ func newLonePrimary(t *testing.T, keys *sealed.Keys) *lonePrimary {
 	return newLonePrimaryFrom(t, keys, 1)
 }
 
-// newLonePrimaryFrom returns a lonePrimary whose log starts after the given TXID.
+// newLonePrimaryFrom simulates the primary of a two-host cluster whose other host is down. The primary's
+// transaction log starts after the given TXID.
 func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *lonePrimary {
 	t.Helper()
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
@@ -155,8 +156,9 @@ func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (
 	return warned
 }
 
-// After all hosts are lost, a restore includes the unarchived commits that the primary stored while the archive
-// served as third voter. The restore needs no secret from the cluster, only the key of an encrypted archive.
+// A primary that uses the archive as third voter stores commits there before they are regularly archived. A
+// restore must include those commits even after all hosts are lost. It has none of the cluster's secrets. If
+// the archive is encrypted, it has the archive's key.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -169,7 +171,9 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 			l.commit(5)
 			l.checkRestore(5, restore.Target{})
 			l.commit(6)
-			l.commit(150) // large enough for a separate object
+			// This batch of commits is too large to be stored inline, so it is uploaded as an object of its
+			// own.
+			l.commit(150)
 			l.checkRestore(150, restore.Target{})
 			l.checkRestore(6, restore.Target{TXID: 149, Before: true})
 			l.checkRestore(5, restore.Target{Time: archivetest.Time(5)})
@@ -186,8 +190,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// If the stored unarchived commits do not continue from the end of the archive, a restore ignores them and
-// reports a warning.
+// An archive that acts as third voter holds recent commits separately from its regular backups. If there is a
+// gap between the backups and those commits, a restore ignores the commits and reports a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

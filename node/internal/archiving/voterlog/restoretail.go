@@ -11,18 +11,21 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail holds a database's unarchived commits in a form that anyone who can read the archive can decrypt.
-// It is stored as JSON in [archivevoter.Tail.Open], next to the copy that cluster members read. A restore
-// cannot use the members' copy, because its key is lost if all hosts are lost. That key cannot be published
-// either, because it also decrypts the Raft state.
+// restoreTail holds a database's most recent commits in a form that anyone who can read the archive can
+// decrypt. It is stored as JSON in [archivevoter.Tail.Open].
+//
+// The cluster's hosts read their own copy of the same commits, encrypted with a key that only they have. A
+// restore must work after all hosts are lost, so it cannot rely on that key. Storing the hosts' key in the
+// archive would be unsafe, because it also decrypts the Raft state.
 type restoreTail struct {
-	// Epoch and TXID identify the last stored commit. The checksum is omitted, because these fields are not
-	// encrypted and it would leak information about the content.
+	// Epoch and TXID identify the last stored commit. They are not encrypted. The commit's checksum is left
+	// out, because an unencrypted checksum would leak information about the database's content.
 	Epoch uint64 `json:"epoch"`
 	TXID  uint64 `json:"txid"`
-	Key   string `json:"key"` // name of the object that holds the key for decrypting Sealed
-	// Sealed is the list of unarchived commits, an [archivevoter.Tail], encrypted with the key that restores
-	// use. The objects that the list references are encrypted with the same key.
+	// Key is the name of the object in the archive that contains the decryption secret for these commits.
+	Key string `json:"key"`
+	// Sealed is an encrypted [archivevoter.Tail] that lists the commits. The secret that decrypts it also
+	// decrypts the uploaded objects that the list refers to.
 	Sealed []byte `json:"sealed"`
 }
 
@@ -40,7 +43,8 @@ func deriveRestoreKey(voterKey []byte) []byte {
 	return key
 }
 
-// unarchived returns t without the chunks of log records that the archive already has.
+// unarchived takes a list of a database's recent log records and removes the leading chunks that are already
+// archived.
 func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	t.Open = nil
@@ -50,8 +54,8 @@ func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// encodeRestoreTail encrypts the unarchived commits in t for use by a restore, and returns them as a JSON
-// [restoreTail]. It returns nil if every commit in t is archived.
+// encodeRestoreTail takes a list of a database's recent commits and encrypts those that are not archived yet,
+// so that a restore can read them. It returns a JSON [restoreTail], or nil if all the commits are archived.
 func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
@@ -76,9 +80,11 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 	return json.Marshal(o)
 }
 
-// publishRestoreKey stores the key with which a restore decrypts unarchived commits, and returns the object's
-// name. A Builder writes that object only once. The Builder of the next term writes a new object, because the
-// archive's public keys may have changed and their owners must be able to read it.
+// publishRestoreKey uploads the secret with which a restore decrypts recent commits, and returns the object's
+// name.
+//
+// The upload happens once per term as primary. In an encrypted archive, the object is encrypted to the
+// archive's public keys. Each term uploads it again, because that set of keys may have changed.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()
@@ -92,8 +98,8 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the keys of the objects that the given commits need: their uploaded log records, and the
-// decryption keys for restores.
+// Referenced returns the names of the objects that are needed to read the given commits. They are the uploaded
+// chunks of log records, and the objects that contain the secret for decrypting those chunks in a restore.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {
@@ -109,6 +115,7 @@ func Referenced(held archivevoter.Held) map[string]bool {
 	return named
 }
 
-// associatedData returns the additional authenticated data for encrypting a database's transactions. It
-// prevents the ciphertext from being used for another voter or database.
+// associatedData returns the additional authenticated data for encrypting a database's commits. The commits are
+// stored under a voter ID and a database name. Including both makes decryption fail if the ciphertext is moved
+// elsewhere.
 func associatedData(id, db string) []byte { return []byte(id + " " + db) }

@@ -23,17 +23,17 @@ const (
 	// snapshotPartSize is the uncompressed size at which a chunk of a full database is uploaded and the next
 	// chunk starts.
 	snapshotPartSize = 8 << 20
-	// maxSnapshotParts limits the number of chunks when a full database is uploaded. The chunks already
-	// prepared for other databases count toward the limit.
+	// A full database is uploaded to the object store in chunks, and maxSnapshotParts limits their number. The
+	// limit is shared: the chunks of log records already collected for other databases count toward it.
 	maxSnapshotParts = 500
 	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
 	// per database. The limits bound memory use.
 	snapshotConcurrency = 2
 )
 
-// firstPosition returns the earliest position to which the log records in t can be applied. Normally that is
-// t.Archived, the position just before the first record. If t starts with a full copy of the database, it is
-// the position of that copy.
+// firstPosition returns the position at which a list of log records starts. Normally that is the position just
+// before the first record. If the list begins with a full copy of the database, it is the position of that
+// copy.
 func firstPosition(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To

@@ -63,9 +63,9 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// Source.snapshot combines the archived database with the Source's commits, and returns the state after the
-// last commit. The archive may end right before those commits or at any of them, even at an epoch change. A gap
-// between the archive and the commits is an error.
+// Source.snapshot applies a list of recent commits to the archived database, and must return the state after
+// the last commit. The archive may already contain none, some or all of those commits, and may end at an epoch
+// change. A gap between the archive and the commits is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -88,10 +88,10 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// If the primary's log starts after the end of the archive, the primary uploads the full database to the
-// archive voter (the object store that casts the third vote). Waiting for the archive would not help, because a
-// commit is archived only after it reaches a quorum. Both a new primary and a restore can then read the
-// uploaded database.
+// A primary whose peer is down stores its recent commits in an object store that acts as third voter. Normally
+// they continue from the regular archive. Here the primary's log starts after the archive ends, so the primary
+// must upload the full database along with them. A new primary and a restore must both be able to read that
+// upload.
 func TestHoldsFullDatabase(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)
@@ -135,8 +135,8 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// trim never keeps only a piece of a transaction. Here one transaction spans three chunks of log records. trim
-// drops all three, although dropping two would satisfy the size limit.
+// When trim shortens a list of log record chunks, it must drop whole transactions. Here one transaction spans
+// three chunks. Dropping two would satisfy the size limit, but trim must drop all three.
 func TestTrimsWhole(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

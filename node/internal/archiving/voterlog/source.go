@@ -24,13 +24,14 @@ import (
 type Source struct {
 	Database string
 	Tail     archivevoter.Tail
-	Key      []byte // decrypts the objects that the Tail field references
+	// Key decrypts the chunks of log records that are downloaded from the object store.
+	Key []byte
 	// Get opens an object of encrypted log records in the object store.
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*TempDatabase, error)
-	// Dir is the directory for the temporary database file. It is used only if the stored commits start with a
-	// full copy of the database.
+	// Dir is the directory for a temporary database file. The file is needed only if the primary uploaded a
+	// full copy of the database along with its recent commits.
 	Dir string
 }
 
@@ -44,7 +45,9 @@ func (s *Source) Dialer(ctx context.Context) (pull.Dialer, error) {
 	}
 	return func(context.Context) (net.Conn, error) {
 		own, other := newPipe()
-		go func() { _ = server.Serve(ctx, other) }() // exits with the connection; the client sees any error
+		// The server goroutine runs until the connection is closed or ctx is done. Its error is ignored,
+		// because the client sees the failure too.
+		go func() { _ = server.Serve(ctx, other) }()
 		return own, nil
 	}, nil
 }
@@ -70,12 +73,15 @@ func (p pipe) SetReadDeadline(t time.Time) error {
 type TempDatabase struct {
 	File   *os.File
 	Header walstream.Header
-	Table  *pagesum.Table // page checksums; nil until File has content
+	// Table holds the checksum of each page. It is nil while the temporary file is empty.
+	Table *pagesum.Table
 }
 
-// snapshot builds the newest state of the database by applying the Source's commits to the archived state. The
-// archived state alone is not enough. The host that requests the snapshot may have acknowledged later commits,
-// and its log must not move backwards.
+// snapshot builds the newest state of the database. It starts from the archived state and applies the more
+// recent commits that s holds.
+//
+// Serving only the archived state would be unsafe. The requesting host replaces its database with the snapshot,
+// and would lose any later commits that it has already acknowledged.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {

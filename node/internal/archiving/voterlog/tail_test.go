@@ -86,7 +86,8 @@ func (b *fixture) commit(pages int) {
 	}
 }
 
-// hold runs the Builder up to the end of the log, and saves the resulting list of stored commits in b.held.
+// hold simulates a primary that stores all commits from its log in the object store. It saves the list of those
+// commits in b.held.
 func (b *fixture) hold() {
 	b.t.Helper()
 	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -118,8 +119,8 @@ func records(log pull.Log, after walstream.Position) (all []byte, err error) {
 	return all, nil
 }
 
-// checkRecords fails the test unless the Builder's stored commits and the primary's log yield the same records
-// after a position.
+// checkRecords reads the log records that follow the given position, both from the object store and from the
+// primary's log. It fails the test if they differ.
 func (b *fixture) checkRecords(after walstream.Position) {
 	b.t.Helper()
 	want, err := records(b.log, after)
@@ -132,15 +133,17 @@ func (b *fixture) checkRecords(after walstream.Position) {
 	}
 }
 
-// Commits that a Builder has stored read back as the same records that the primary's log has. This is true for
-// small and large transactions and from every position.
+// The test writes commits from the primary's log to the object store and reads them back. The records must be
+// identical, for small and large transactions and from every starting position.
 func TestHoldsLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
 	}
 	b := newFixture(t)
 	at := []walstream.Position{b.archived}
-	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} { // sizes that fit inline, in one object, and in several
+	// The sizes cover three cases: a commit too small for an upload of its own, one that needs a single upload,
+	// and one that is split into several.
+	for _, pages := range []int{1, 2, 30, 1, 2500, 1, 1} {
 		b.commit(pages)
 		at = append(at, b.log.Last("app"))
 		if b.random.IntN(2) == 0 {
@@ -169,8 +172,9 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// A new term's Builder keeps the commits that the previous term stored. Old chunks of log records are dropped
-// once they are archived and their number exceeds the limit.
+// The commits that one primary has written to the object store must remain there in the next term. The stored
+// list must not grow forever, though. Its oldest chunks are dropped once they are archived and there are more
+// than maxRetainedParts.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {
@@ -218,8 +222,8 @@ func TestCannotHold(t *testing.T) {
 	b.checkRecords(archived)
 }
 
-// Unneeded keeps objects that are referenced or that belong to a running upload. It reports the objects of an
-// aborted upload as deletable.
+// Builder.Unneeded selects the objects to delete from the store. It must not select objects that contain stored
+// commits or belong to an upload in progress. It must select the objects that an aborted upload left behind.
 func TestUnneeded(t *testing.T) {
 	b := newFixture(t)
 	b.commit(100)

@@ -103,7 +103,9 @@ func (c *Copy) schema(d eventData) {
 	case "DROP":
 		c.exec("DROP TABLE " + quoted(change.ID))
 	case "CREATE":
-		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID)) // during a snapshot, a table's CREATE event may arrive twice
+		// While a change stream sends a database's existing rows, it may repeat a table's CREATE event. Drop
+		// the table first, so that creating it again succeeds.
+		c.exec("DROP TABLE IF EXISTS " + quoted(change.ID))
 		c.exec(d.DDL)
 	case "ALTER":
 		c.exec("ALTER TABLE " + quoted(change.From.ID) + " RENAME TO was")

@@ -34,8 +34,9 @@ type Source struct {
 	Log  *txlog.Log
 
 	mu    sync.Mutex
-	image [][]byte           // the database's pages as of the last commit; guarded by mu
-	at    walstream.Position // position of image; guarded by mu
+	image [][]byte // the database's pages as of the last commit; guarded by mu
+	// at is the position of the database's last commit. It is guarded by mu.
+	at    walstream.Position
 	final walstream.Position // position that counts as durable on a quorum; guarded by mu
 	more  chan struct{}      // closed and replaced by MarkDurable; guarded by mu
 }
@@ -124,8 +125,8 @@ func (w *Source) At() walstream.Position {
 	return w.at
 }
 
-// Final implements changelog.Database. It returns the position that counts as durable on a quorum, and a
-// channel that MarkDurable closes.
+// Final implements changelog.Database. There is no real quorum in tests, so it returns the position that the
+// test last declared durable with [Source.MarkDurable]. The returned channel is closed at the next such call.
 func (w *Source) Final() (walstream.Position, <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -12,11 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// pageCacheBytes limits the page cache for the feed's private copy of the database.
+// pageCacheBytes limits the memory that one [privateCopy] of a database uses to cache pages.
 const pageCacheBytes = 8 << 20
 
-// privateCopy is the feed's own copy of the database, from which it reads the old version of each page. New
-// pages are buffered, and written to the file only after their change events are durable. It implements
+// privateCopy is a copy of the database that is used to work out which rows a transaction changed. It supplies
+// the old version of each page that the transaction wrote.
+//
+// New pages are buffered, and written to the file only after their change events are durable. It implements
 // [rows.Pages] and is not safe for concurrent use.
 type privateCopy struct {
 	file    *os.File
@@ -57,8 +59,8 @@ func (p *privateCopy) Page(no uint32) ([]byte, error) {
 	return b, nil
 }
 
-// stagedTxn is a view of the feed's own copy of the database with one more transaction applied. The underlying
-// copy still shows the previous state, so the two can be compared.
+// stagedTxn shows the database as it is after one transaction. It is layered over a [privateCopy], which still
+// shows the database before that transaction. Comparing the old and new state reveals which rows changed.
 type stagedTxn struct {
 	*privateCopy
 	count   uint32
@@ -77,8 +79,8 @@ func (n *stagedTxn) Page(no uint32) ([]byte, error) {
 	return n.privateCopy.Page(no)
 }
 
-// stage buffers the pages of txn and returns a view of the database with txn applied. The copy itself does
-// not change until advance is called.
+// stage buffers the pages of txn and returns a view of the database with txn applied. Reads from p still show
+// the old state until [privateCopy.advance] is called.
 func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
 	n := &stagedTxn{privateCopy: p, count: txn.PageCount, pages: map[uint32]int64{}}
 	for page, err := range txn.Pages {
@@ -94,8 +96,8 @@ func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
 	return n, nil
 }
 
-// advance applies a transaction that [privateCopy.stage] has buffered to this copy of the database. The new
-// pages stay in the buffer until write is called.
+// advance makes a staged transaction part of p, so that reads from p show its changes. The new pages stay in a
+// buffer until [privateCopy.write] saves them to the file.
 func (p *privateCopy) advance(n *stagedTxn) {
 	maps.Copy(p.pending, n.pages)
 	p.count = n.count

@@ -81,14 +81,15 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find returns the cursor at which a reader resumes after the given event. That is the next entry or, if the
-// event is inside a transaction, the start of that transaction. find returns [errBehind] if the change log
-// starts later. It returns [errUnknownPosition] if it cannot determine which changes the reader already has.
+// find locates the place in the change log at which a client resumes, given the ID of the last event that it
+// received. If the client stopped inside a transaction, it resumes at the start of that transaction.
 //
-// The epoch and TXID of an event can fall within the change log's range although its commit was lost in a
-// failover. So find also compares checksums. A transaction without events may have no entry to compare with.
-// For that case, the function passed as the last argument reports whether the transaction log contains a
-// position.
+// find returns [errBehind] if the log does not reach back that far. It returns [errUnknownPosition] if it
+// cannot determine which changes the client already has.
+//
+// The client's last commit may have been lost in a failover, so find compares checksums as well as epochs and
+// TXIDs. The change log may omit a transaction that changed no rows. find then uses the callback, which reports
+// whether the transaction log contains a position.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -96,7 +97,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	// matched is set if the last entry read so far ends at the reader's TXID and checksum.
+	// matched is true while the scan is exactly where the client stopped. That is, the last entry scanned has
+	// the TXID and checksum of the position from which the client wants to resume.
 	matched := false
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
@@ -118,22 +120,22 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// The reader stopped inside the transaction that this entry describes, so resume at the entry's start.
-		// An entry that combines several transactions is excluded, because its event numbers differ from the
-		// ones that the reader saw.
+		// The client stopped partway through this transaction, so resume at the transaction's start. That does
+		// not work if this node has merged the transaction with others. Merging numbers the events differently,
+		// so the client's event number would point to the wrong row.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		// The change log was restarted at this entry. Resume here, so that the reader gets a Begin event and
-		// all rows.
+		// The change log has a gap here, and started over from a new copy of the database. Resume at this
+		// point, so that the client is sent the database's full content again.
 		case kind == entryReset:
 			return here, nil
-		// The reader comes from a node that recorded several transactions as one entry, and it stopped inside
-		// that entry. This node recorded them separately, so it cannot determine which changes the reader
-		// already has.
+		// The client was reading from another node, which had merged several transactions into one set of row
+		// changes. The client stopped partway through that set. This node recorded the transactions separately,
+		// so it cannot determine which changes the client already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -145,8 +147,9 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 }
 
 // segmentFor returns the number of the last segment file that starts at or before pos, or 0 if there is none.
-// If the within argument is true, the reader stopped inside the transaction that ends at pos, and the segment
-// must start strictly before pos.
+//
+// Pass true to find the events of the transaction that ends at pos. A segment that starts exactly at pos has
+// only later transactions, so it is then excluded.
 func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -158,9 +161,12 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a reader at pos can continue with the entry whose header is h. The caller passes the
-// first entry that ends after pos. The result is true if the entry starts from the same database content as
-// pos. It is also true if pos precedes the entry and the callback finds pos in the transaction log.
+// follows reports whether a client that stopped at pos can continue with the change log entry h without missing
+// any row changes. h must be the first entry that ends after pos.
+//
+// The simple case is an entry that starts from the same database content as pos. The entry may also start
+// later, because the change log omits transactions that change no rows. The callback must then confirm that pos
+// is in this node's transaction log, and so was not lost in a failover.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

@@ -39,14 +39,15 @@ type Database interface {
 	// Final returns the position of the last commit known to be durable on a quorum, which no failover can
 	// undo. The returned channel is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// CanPause reports whether the change log, while it has no readers, may stay at the given position instead
-	// of processing new transactions. That is safe only if other nodes have those transactions and the
-	// transaction log retains them long enough to catch up.
+	// CanPause reports whether the recording of row changes may stop at the given position while no client is
+	// reading them. A pause is safe only if other nodes also have the later transactions. This node must also
+	// keep those transactions until recording resumes.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
-	// Clone makes a new file share the blocks of the database file, if the file system supports that. It
-	// only saves space: the cloned content need not be consistent.
+	// Clone makes the given file a copy-on-write clone of the database file, if the file system supports that.
+	// This only saves disk space. The clone need not be consistent, because the caller then overwrites every
+	// page that differs from a snapshot.
 	Clone(to *os.File) error
 }
 
@@ -81,18 +82,19 @@ type Feed struct {
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
-	// time is the timestamp for the events that send a reader the existing rows. It is set when the feed opens
-	// or creates its private copy of the database, and then to the time of each processed commit. Guarded by
-	// mu.
+	// A new reader can ask for all existing rows, which have no commit time of their own. The time field
+	// supplies the timestamp for those events. It is initialized when the private copy of the database is
+	// opened or created, and then follows the last processed commit. Guarded by mu.
 	time  time.Time
 	store *store // the change log on disk; set once, before ready is closed
 
 	// Only the goroutine that calls Run uses the remaining fields.
-	// checkpointPos is the position at which the feed's private copy of the database was last synced to disk.
+	//
+	// Row changes are computed against a private copy of the database. checkpointPos is the position that this
+	// copy had when it was last synced to disk.
 	checkpointPos  walstream.Position
 	checkpointTime time.Time
-	// unsynced counts the bytes written to the feed's private copy of the database since that copy was last
-	// synced.
+	// unsynced counts the bytes written to the [privateCopy] of the database since its last fsync.
 	unsynced     int64
 	buffers      writerBuffers // Memory that is reused for encoding each transaction's events.
 	pendingSince time.Time     // when the oldest unflushed transaction was processed; zero if none
@@ -105,24 +107,24 @@ func New(cfg Config) *Feed {
 }
 
 const (
-	// flushInterval is how long the feed buffers processed transactions. It then syncs their events to disk and
-	// writes their pages to its private copy of the database.
+	// flushInterval is how long newly recorded row changes may stay buffered. After that, they are synced to
+	// the change log on disk, and their pages are written to the [privateCopy] of the database.
 	flushInterval = 200 * time.Millisecond
 	// flushBytes is the amount of buffered database page data above which the feed flushes without waiting for
 	// flushInterval.
 	flushBytes = spoolMemory / 2
-	// checkpointInterval is the time between checkpoints. In a checkpoint, the feed syncs its private copy of
-	// the database and records the copy's position. A checkpoint comes sooner if checkpointBytes have been
-	// written to the copy.
+	// checkpointInterval is how often the [privateCopy] of the database is synced to disk and its position is
+	// saved. The sync comes sooner if checkpointBytes have been written to the copy. These checkpoints are
+	// unrelated to SQLite's WAL checkpoints.
 	checkpointInterval = time.Minute
-	// pausePollInterval is how often an idle [Feed] wakes up to apply the retention limits. A Feed that has
-	// paused because it has no readers also checks then whether it must resume.
+	// pausePollInterval is how often the goroutine that writes the change log wakes up when it is idle. It then
+	// deletes expired events and, if recording is paused, checks whether to resume.
 	pausePollInterval = time.Second
 	checkpointBytes   = 64 << 20
 )
 
-// checkpointRecord is the content of the checkpoint file. It describes the feed's private copy of the database
-// at the time that copy was last synced to disk.
+// checkpointRecord describes the [privateCopy] of the database as of its last fsync. It is saved in a file of
+// its own, so that the copy can be reused after a restart.
 type checkpointRecord struct {
 	Version  int                `json:"version"`
 	At       walstream.Position `json:"at"`
@@ -145,7 +147,9 @@ func (f *Feed) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		if f.store != nil { // events expire even while the feed is stalled
+		// Recording has stopped with an error, but old events must still expire. That is possible only if the
+		// change log has been opened.
+		if f.store != nil {
 			err = errors.Join(err, f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor))
 		}
 		f.publishState(err)
@@ -178,9 +182,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			// The feed has processed all transactions that are durable on a quorum. It cannot process a newer
-			// one until that one is durable too, so do not wake on appends to the transaction log. Waking on
-			// every append would slow the writer.
+			// The change log has caught up with the commits that are durable on a quorum. Newer commits cannot
+			// be processed until they reach a quorum, so wait only for that. Waking up for every local commit
+			// would slow the application's writes.
 			grown = nil
 		}
 		f.publishState(nil)
@@ -252,8 +256,9 @@ func (f *Feed) open(ctx context.Context) error {
 	return nil
 }
 
-// install makes the feed use the given private copy of the database, row tracker, position and commit time. The
-// first call also sets the change log and unblocks the readers that wait for it to open.
+// install switches f to a newly opened or rebuilt private copy of the database. The tracker, position and time
+// must describe that copy. The first call also stores the opened change log in f, and unblocks the readers that
+// are waiting for the log.
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
@@ -336,11 +341,12 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	return nil
 }
 
-// flush syncs the change log, writes the buffered pages to the feed's private copy of the database, and applies
-// the retention limits.
+// flush makes the buffered row changes durable in the change log, and deletes expired events. It also writes
+// the buffered pages to the [privateCopy] of the database.
 //
-// If a checkpoint is due or the force argument is true, flush also syncs the copy and records its position. It
-// skips the checkpoint if the position has not changed.
+// The copy is synced to disk less often: when enough time has passed, enough bytes were written, or force is
+// set. flush then also saves the position of the last transaction in the copy. An unchanged copy is not synced
+// again.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -386,7 +392,8 @@ func (f *Feed) checkpoint() error {
 	return nil
 }
 
-// Remove deletes a feed's directory, which holds the change log and a private copy of the database.
+// Remove deletes a directory in which a [Feed] has recorded one database's row changes. The directory also
+// holds a private copy of the database.
 func Remove(dir string) error {
 	if err := os.RemoveAll(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove change log: %w", err)
