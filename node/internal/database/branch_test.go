@@ -8,17 +8,17 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Quarantine.BranchPoint reconstructs a database as it was before the commits that a failover left behind,
-// whether or not those commits were logged. The old pages come from the log. If the log lacks them, they come
-// from a copy of the database that the cluster continued with.
+// TestBranchPointIsKept checks that a former primary can reconstruct its database as it was just before the
+// commits that it lost in a failover. This must work whether or not those commits reached the transaction log.
+// The old page contents come from that log or, failing that, from a copy of the cluster's database.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		cut  walstream.TXID
 		want string
-		// If base is set, the test discards the log's history and keeps only its last position. The log then
-		// holds no old page images.
+		// base makes the test empty the transaction log. The old page contents must then come from a copy of
+		// the database instead.
 		base bool
 	}{
 		{"logged and not captured", 3, "1 2", false},

@@ -36,8 +36,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	// In this case the node is the only voter, so it stays primary. It still returns an error, because Run
-	// reacts to the error by reopening the file and retrying.
+	// This node is the only voter, so it must stay primary and continue with whatever the file now contains.
+	// Return an ordinary error, which makes [Primary.Run] reopen the file and retry.
 	case reconcile.Capture:
 		if rewritten {
 			d.MarkOverwritten(ctx)
@@ -50,15 +50,15 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	// Something other than SQLite wrote to the file, and the latest commits may be based on that foreign
-	// content. End the term without a switchover, which would send those commits to another node.
+	// Something other than SQLite wrote to the file, so the latest commits may be corrupt. They must not reach
+	// another node. A switchover would send them, so stop being primary without one.
 	if rewritten {
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// If the WAL is unusable, its last commits cannot be read. A switchover could not pass them to the next
-	// primary, so end this node's term without attempting one.
+	// This node must stop being primary. Normally it does so by a switchover, which passes its last commits to
+	// the next primary. That is pointless if the WAL is unusable, because those commits cannot be read.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
@@ -73,9 +73,11 @@ var errWALLost = errors.New("the -wal or -shm file was removed or damaged; appli
 // lostWALWait limits how long drainLostWAL waits for an application's write transaction to finish.
 const lostWALWait = 2 * time.Second
 
-// drainLostWAL saves the last commits after the -wal or -shm file was removed, reading through the files that
-// are still open. It appends the commits to the transaction log and makes the database read-only. It skips both
-// steps if the open files are damaged. Commits that it does not save are left for the later recovery to
+// drainLostWAL rescues the last commits after someone has deleted the -wal or -shm file. This process still has
+// the deleted files open, so it can copy the commits to the transaction log. It then makes the database
+// read-only.
+//
+// If the open files are damaged, it does neither. Any commits that it cannot rescue are left for recovery to
 // quarantine.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
@@ -105,13 +107,16 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver tries to make another node primary, because this node can repair the damaged pages in its file only
-// after it steps down. If the switchover succeeds, handOver returns an error that ends this node's term. It
-// does the same if the local transaction log can supply those pages for the repair. Otherwise this node stays
-// primary and tolerates the damaged pages.
+// handOver responds to damaged pages in the primary's database file. A node cannot repair its file while it is
+// primary, so handOver tries a switchover.
+//
+// It returns an error, which ends this node's time as primary, if a repair is then possible. That is the case
+// if another node took over, or if this node's own transaction log has good copies of the pages. Otherwise the
+// node stays primary and tolerates the damage.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	// Keep reading new commits from the WAL despite the damaged pages.
+	// Damaged pages in the database file have interrupted replication. Tell the WAL reader to ignore those
+	// pages, so that new commits are still replicated.
 	if err := c.Ignore(ctx, wrong.Pages); err != nil {
 		return err
 	}
@@ -125,8 +130,10 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 }
 
 // stepDown tries to make another node primary after this node's database file was replaced. This node still has
-// the old file's WAL open, so it can send the remaining commits to its successor. If the switchover is
-// abandoned, stepDown returns an error that wraps err, and the caller must end its term as primary.
+// the old file's WAL open, so it can send the last commits to its successor.
+//
+// If no node takes over in time, or the last commits prove unsafe to send, stepDown gives up. It returns the
+// given error with details added, and the caller must stop acting as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.MinDelay
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
@@ -134,17 +141,21 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		if failed == nil {
 			break
 		}
-		// Read the latest commits before retrying. If that shows that the file was modified outside SQLite,
-		// abandon the switchover. The commits may be based on foreign content and must not reach another node.
+		// Before the next switchover attempt, read any new commits from the WAL. That may reveal that something
+		// other than SQLite wrote to the database file. In that case give up: the commits may be corrupt and
+		// must not reach another node.
 		switch _, ferr := c.Flush(ctx); {
 		case errors.Is(ferr, capture.ErrRewritten):
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
-		case errors.Is(ferr, capture.ErrReplaced): // The remaining commits may mix pages of the old database file and its replacement.
+		// The database file was replaced, so commits not yet read from the WAL may mix pages of the old and the
+		// new file.
+		case errors.Is(ferr, capture.ErrReplaced):
 			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// No node took over in time. Save the remaining commits of the file that was replaced, and make
-			// that file read-only. Applications that still have it open then get an error when they write.
+			// The switchover has timed out. The database file was replaced on disk, but applications may still
+			// be writing to the old one. Log the old file's last commits and make it read-only, so that further
+			// writes fail instead of being lost.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)

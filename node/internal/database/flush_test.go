@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// If an application re-creates the primary's file, commits to the new file are not captured. Flush must
-// then fail, both immediately and while the primary is trying to switch over.
+// TestFlushOfAReplacedFile checks that Flush fails after an application has deleted and re-created the
+// primary's database file. Commits to the new file are not replicated, so success would be misleading. The
+// primary reacts to the replacement by looking for a successor, and Flush must keep failing during that time.
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -48,12 +49,12 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	dbtest.Must(t, ended())
 }
 
-// Commits to a primary's file that was overwritten must not be logged, because they may mix pages of two
-// databases.
+// TestBackupUnderAnApplicationWithoutItsWAL checks that a primary does not replicate commits to an overwritten
+// file, because they may mix pages of two databases.
 //
-// An operator removes the WAL and copies a backup over the file, while an application still has both open. The
-// application then commits. The switchover that the node attempts must not log that commit, and the node must
-// step down without waiting for a successor.
+// An operator deletes the WAL, which makes the primary start a switchover. The operator then copies a backup
+// over the database file. An application that was connected all along commits a row. The primary must not log
+// that commit, and must step down without waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -39,9 +39,9 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// Now returns the cluster's current timeline: the sequence of epochs, and where each one starts in each
-	// database. Unlike the Line field, the result covers databases added during this term. If Now is nil, Line
-	// is used.
+	// Now returns the cluster's latest record of its epochs and of where each one starts in each database. It
+	// includes databases that were added after the current primary took over. If Now is nil, the fixed record
+	// in Line is used instead.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
@@ -54,8 +54,8 @@ type Upstream struct {
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
 	// Last returns the position at which the primary's log for a database ends, or false if that is unknown.
-	// The result may be cached. It is never older than this node's subscription to the primary's messages, so
-	// any newer transaction arrives as a message. The field may be nil.
+	// The result may be cached, but it was fetched after this node subscribed to the primary's transactions.
+	// Anything newer therefore arrives through that subscription. The field may be nil.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
@@ -85,9 +85,9 @@ type Follower struct {
 	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// A file of unknown origin at the replica's path may be an earlier state of the database. lookedUp is set
-	// once the follower has checked that, so that the check is not repeated. Only Run's goroutine uses the
-	// field.
+	// lookedUp prevents an expensive check from being repeated. If a follower finds an unknown file at the
+	// replica's path, it asks the primary whether the file is an old version of the database. lookedUp is set
+	// once it has an answer. Only the goroutine of [Follower.Run] uses it.
 	lookedUp bool
 
 	repairMu       sync.Mutex
@@ -116,9 +116,9 @@ func (f *Follower) Offer(m *stream.Message) {
 // Nudge asks the follower to pull any missing transactions. It does not block.
 func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
-// Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see
-// the last good state. Once this node has promised a higher epoch to a candidate, Run stops retrying and
-// waits for ctx.
+// Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see the
+// last good state. Once an election for a newer epoch makes this node reject the primary, Run stops retrying
+// and just waits for ctx.
 func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -166,9 +166,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// A repair was requested. It may overwrite the file, because the Settle call above saves local commits
-		// that the cluster lacks in the quarantine directory. A file that Settle rejected as foreign or
-		// unopenable is renamed instead.
+		// A repair was requested. Overwriting the file is safe at this point: any commits that exist only on
+		// this node have just been saved elsewhere. If the file cannot be opened or is not this cluster's
+		// replica, rename it instead of overwriting it.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -195,7 +195,7 @@ func (f *Follower) recognise(ctx context.Context) bool {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	// Recognise reads the whole file, so call it again only if it failed.
+	// Identifying the file requires reading all of it, so try again only if this attempt failed.
 	f.lookedUp = err == nil
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("cannot determine whether the file at the replica's path is an earlier state of the database",
@@ -263,9 +263,9 @@ func (f *Follower) nextFileCheck() <-chan time.Time {
 	return aligned.AfterAmong(fileCheckInterval, fileCheckStagger, f.Database.Name)
 }
 
-// checkFile returns an error if the replica was replaced or overwritten. Run then makes the file consistent
-// with the log again. If another program wrote to the file, checkFile compares only a limited number of pages.
-// If those match but the file has more, it starts a full verification in the background.
+// checkFile returns an error if another program has replaced or overwritten the replica. To stay fast, it
+// checks only a sample of a large file's pages. If such a file was written to but the sample is intact,
+// checkFile starts a full verification in the background.
 func (f *Follower) checkFile(ctx context.Context) error {
 	many, err := f.Database.CheckTampering(ctx)
 	if err == nil && many && f.Upstream.Examine != nil {
@@ -309,7 +309,7 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	f.Database.Progress.ObservePrimary(h.Post, time.Now())
 	switch {
 	case h.Post.Compare(last) <= 0:
-		return nil // duplicate, or already pulled
+		return nil // The local log already has this transaction.
 	case h.Pre != last:
 		return errGap
 	case m.Kind != stream.Whole:
@@ -322,9 +322,11 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive appends a transaction to the log and then applies it to the replica. The transaction must continue
-// the log. The record argument is the encoded transaction, or nil to have the log encode it. The authority
-// argument is the sender's epoch: receive fails if this node has promised a higher epoch to a candidate.
+// receive appends a transaction to the end of the log and then applies it to the replica. Pass the
+// transaction's encoded form if it is available, and nil otherwise.
+//
+// The epoch argument is that of the sender. During an election, a node promises to accept nothing more from
+// older epochs. receive fails if the transaction would break that promise.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {

@@ -94,9 +94,10 @@ func TestGapIsFilled(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// A follower notices that the primary's last message was lost, because the primary periodically announces its
-// position. The first announcement might have overtaken the message, so only the second makes the follower
-// fetch the missing transaction.
+// TestLostLastMessageIsFound checks that a follower recovers if the message with the primary's last commit is
+// lost. The primary announces its position periodically, so the follower can see that it is behind. After one
+// announcement, the message could still be on its way. The follower therefore fetches the commit only after the
+// second.
 func TestLostLastMessageIsFound(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -225,8 +226,9 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// A sole voter whose lease has expired neither logs nor publishes commits. If the node later becomes a
-// follower, it saves those commits in quarantine and counts them as missing from its log.
+// TestNothingIsShippedWithoutLease checks that a primary does not log or replicate commits after its lease has
+// expired. When the node later rejoins as a follower, it must set those commits aside for the operator and
+// report them as never logged.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -26,8 +26,9 @@ func (s *testNode) holdOpen() (isOpen func() bool) {
 	}
 }
 
-// When the node renames a file to make room for a replica, the renamed file stays read-only if a process has it
-// open. The node first closes its own pooled SQL connections, so that they do not have this effect.
+// TestReplaceClosesPooledConnections checks that an unrelated database is still writable after lsnode renames
+// it to make room for a replica. lsnode leaves such a file read-only if any process has it open. It must
+// therefore close its own SQL connections first.
 func TestReplaceClosesPooledConnections(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

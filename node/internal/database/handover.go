@@ -51,9 +51,9 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence durably marks each database that [handover.Drain] locked as read-only. After an error, some databases
-// may be read-only while the others remain locked. Pass true for the replicated argument if another node has
-// all commits of these databases.
+// Fence durably makes the databases read-only. It acts on those whose write lock [handover.Drain] acquired.
+// After an error, some may be read-only while the others remain locked. Set replicated if another node has all
+// their commits.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
@@ -61,8 +61,8 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			// Check now whether the open database files are still at their path. Making the database read-only,
-			// below, stops the goroutine that replicates it, and that may close the files.
+			// Check that the open database files have not been replaced on disk. The check must come first,
+			// because making the database read-only can cause the files to be closed.
 			at := d.IntactAt()
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()

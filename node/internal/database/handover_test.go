@@ -97,9 +97,10 @@ func TestHandoverFails(t *testing.T) {
 	}
 }
 
-// After a switchover, HandedSince reports whether the next primary received a commit. It must report false if
-// another file had replaced the database. It must also report false for a commit that started after the
-// database became read-only.
+// TestHandoverCoversOnlyCapturedCommits checks HandedSince, which tells whether a commit reached the next
+// primary in a switchover. The answer must be yes for an ordinary commit before the switchover. It must be no
+// for a commit that started afterward. It must also be no if the database file was replaced on disk, because
+// commits to the new file are not replicated.
 func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 	t.Parallel()
 	for _, replace := range []bool{false, true} {

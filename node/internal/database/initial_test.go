@@ -33,8 +33,9 @@ func (s *testNode) aside() []string {
 	return files
 }
 
-// A connection that opens a file just before --replace renames it must not write to the renamed file unnoticed.
-// The renamed file therefore stays read-only if a process has it open, even without a SQLite lock.
+// TestReplacedFileRejectsLateWriter checks the --replace flag, which renames an unrelated database to make room
+// for a replica. An application may have opened that database just before the rename, without locking it yet.
+// Its writes would silently go to the renamed file, so that file must stay read-only.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -54,8 +55,8 @@ func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	})
 }
 
-// After FreezeInitial, the file rejects writers and stays unchanged. FreezeInitial returns the same
-// checksum that the log gets when replication starts from this file.
+// TestFreezeInitial checks that FreezeInitial locks a database against writers without modifying it. It also
+// checks the returned checksum: once replication starts, the transaction log must show the same one.
 func TestFreezeInitial(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

@@ -68,14 +68,15 @@ func TestSyncCopy(t *testing.T) {
 	})
 }
 
-// A file that awaits repair does not count as a replica. After MoveUnrepairedAside has renamed it, a backup
-// that an operator puts at the path does count.
+// TestLeaveUnrepaired checks that a broken replica does not taint a backup that replaces it. LacksReplica must
+// be true while the broken file is in place. The test renames that file with MoveUnrepairedAside and puts a
+// backup at its path. LacksReplica must then be false.
 func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)
 	stop()
-	// The follower may have stopped before it opened the database file. Call Fence to be sure that the file is
-	// open.
+	// The next step needs an open database, but the follower may have stopped before opening it. Fence opens
+	// the database as a side effect.
 	dbtest.Must(t, s.d.Fence(t.Context()))
 	dbtest.Must(t, s.d.Replica.Forget(t.Context()))
 	dbtest.Must(t, s.d.Close(t.Context()))

@@ -26,37 +26,42 @@ type Session struct {
 	// commits.
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
-	// Reports whether this node may still write: its lease is valid and the guard process has not fenced this
-	// epoch.
+	// Valid reports whether this node may still accept writes. That requires an unexpired lease. It also
+	// requires that the guard, a watchdog process, has not made the databases read-only in this epoch.
 	Valid func() bool
-	// HandingOver is set during a switchover and in the last step of a clean shutdown. The switchover or
-	// shutdown code then makes the databases read-only, and [Primary] does not.
+	// HandingOver is set during a switchover and at the end of a clean shutdown. Both make all databases
+	// read-only themselves. The flag tells each [Primary] to expect that and not to interfere.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
-	// Registered reports whether the cluster state has any record of a database, even one that marks it as
-	// unregistered. If the field is nil, every database counts as registered.
+	// Registered reports whether a database has been added to the cluster state. It stays true after the
+	// database is unregistered, so that a removal is not mistaken for an interrupted registration. If the field
+	// is nil, every database counts as registered.
 	Registered func(db string) bool
 	// OnWrite is called for each transaction that is captured from the WAL, except those found while the
 	// database is being opened.
 	OnWrite func()
 	Sole    func() bool // reports whether this node is the only voter, so that no other node can become primary
-	// Newest guards against resuming replication from an outdated file. That risk arises for a database that
-	// was unregistered earlier and registered again in this term. Newest returns an error if another node may
-	// have newer data, or if the cluster state cannot be updated. After an error, this node must not accept
-	// writes to the database. The field may be nil.
+	// Newest, if not nil, checks that this node has the latest data of a database. That is in doubt if the
+	// database was registered again after this node became primary, because the election did not consider it.
+	//
+	// Newest returns an error if another node may have newer data, or if it cannot update the cluster state.
+	// This node must then not accept writes to the database.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
 	HandOver func(ctx context.Context) error
-	// HandOverWithin is how long to keep trying to switch over after a database file was replaced. Zero selects
-	// the default.
+	// HandOverWithin limits how long a primary looks for a successor after its database file was replaced on
+	// disk. Such a primary steps down because it no longer has the cluster's data. Zero selects the default.
 	HandOverWithin time.Duration
 	// Compare, if not nil, is called before this node starts to replicate its local file as a new database. It
 	// returns an error while other hosts have, or may have, a different file for that database.
 	Compare func(ctx context.Context, d *Database) error
-	// Fetch copies a database from another node when this node has no usable data for it. If the database is
-	// not replicated yet, Fetch instead tries to hand the primary role to the node that has its file. The error
-	// wraps [ErrNoSource] if no reachable node has any data. Other errors explain why the caller must wait.
+	// Fetch is called when this primary has no usable data for a database. If the cluster already replicates
+	// the database, Fetch copies it from another node. If the database is new and its file is on another node,
+	// Fetch tries to make that node primary.
+	//
+	// The error wraps [ErrNoSource] if no reachable node has any data. After any other error, the caller should
+	// retry later.
 	Fetch    func(ctx context.Context, d *Database) error
 	Archiver *fanout.Archiver // nil if there is no archive, or if the archiver failed to start
 }
@@ -84,11 +89,11 @@ const termPollInterval = 20 * time.Millisecond
 type Primary struct {
 	Database *Database
 	Session  *Session
-	// This database's handle in the archiver. It is unset if the term has no archiver, and until capture has
-	// started.
+	// archive is this database's handle in the archiver. It is set when replication starts, provided that there
+	// is an archiver.
 	archive fanout.Database
-	// capturing is set while runCapture runs, that is, once the database's startup has finished. Transactions
-	// found during startup may predate this term, so they do not trigger Session.OnWrite.
+	// capturing is true once startup has finished and new commits are being read from the WAL. It distinguishes
+	// live application writes from commits found during startup, which may be old.
 	capturing bool
 	termEnded bool // the term has ended, and its last commits are being captured
 }
@@ -128,7 +133,9 @@ func (r *Primary) Run(ctx context.Context) error {
 			r.logRefused(err)
 			last = why
 		}
-		if errors.Is(err, sqlitedb.ErrMalformed) { // Wait longer, because each attempt reads the whole file.
+		// Detecting a malformed database takes a read of the whole file. To limit that load, add the duration
+		// of the failed attempt to the retry delay.
+		if errors.Is(err, sqlitedb.ErrMalformed) {
 			backoff.Sleep(ctx, time.Since(began))
 		}
 		wait = backoff.Wait(ctx, wait)
@@ -136,9 +143,9 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover reports whether a switchover is the reason that the file was found marked read-only
-// (fenced). It returns true during a switchover. It also returns true if the mark is gone, because a failed
-// switchover removes the mark.
+// fencedBySwitchover is called after the primary has unexpectedly found its database read-only. It reports
+// whether a switchover explains that. It returns true if a switchover is in progress. It also returns true if
+// the database has become writable again, as happens when a switchover fails.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -160,7 +167,8 @@ func (r *Primary) logRefused(err error) {
 		d.Logger.Info("the database is not replicated yet", "database", d.Name, "path", d.Path, "reason", err)
 		return
 	}
-	// Omit the database name, so that the logger can suppress repeats of this message.
+	// Running out of open files affects many databases at once. Log the same text for all of them, without a
+	// database name, so that the logger can suppress the repeats.
 	if errors.Is(err, sqlitedb.ErrTooMany) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 		d.Logger.Error("some databases are not replicated until this error is fixed", "error", sqlitedb.ErrTooMany)
 		return
@@ -227,8 +235,8 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			// A few pages of the file are damaged, but this node stays primary. Keep replicating new commits.
 			continue
 		}
-		// The lease has expired. Resume if a late renewal arrives. No commit was missed, because capture still
-		// holds its read lock on the WAL.
+		// If the lease has expired, wait in case it is renewed late, and then resume. No commit is missed,
+		// because this node holds a read lock on the WAL throughout.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed just in time; capture continues", "database", r.Database.Name)
 			continue
@@ -246,12 +254,12 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	}
 }
 
-// drainAndFence appends the term's last commits to the transaction log and makes the database read-only. The
-// next election compares logs, so it would miss commits that exist only in the database file. The append fails
-// if this node has already promised a higher epoch to a candidate.
+// drainAndFence runs when this node stops being primary. It copies the last commits from the WAL to the
+// transaction log and makes the database read-only. Elections compare transaction logs, so they would overlook
+// commits that are only in the WAL. It does nothing during a switchover or if this node is the only voter.
 //
-// drainAndFence does nothing during a switchover or if this node is the only voter. If it fails, the database
-// stays writable until the node makes all its databases read-only after [Primary.Run] returns.
+// This is a best effort. For example, the log rejects the commits once an election for a newer epoch has
+// reached this node. After a failure, the node makes the database read-only when [Primary.Run] has returned.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -279,10 +287,11 @@ func unrecoverable(err error) bool {
 	}, func(end error) bool { return errors.Is(err, end) })
 }
 
-// begin prepares the database and starts capturing commits from its WAL. If the database has no transaction log
-// yet, its file becomes the first transaction. begin then appends and publishes the record that starts the
-// epoch, if the log lacks it, and makes the file writable. Finally it replicates any commits that applications
-// made while capture was not running.
+// begin makes the database writable on a new primary and starts reading commits from its WAL.
+//
+// If the database has never been replicated, begin first creates its transaction log from the current file.
+// Before it allows writes, it makes sure that the log marks the start of the new epoch. It also replicates any
+// commits that applications made while lsnode was not watching.
 func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 	d := r.Database
 	if err := r.openOrFetch(ctx); err != nil {
@@ -303,8 +312,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	record := d.Replica.Record()
-	// written is true if applications may have made commits that the log lacks. Capture then ships those
-	// commits.
+	// written is true if applications may have made commits that are not in the transaction log. Those commits
+	// must be read from the database and replicated.
 	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
 	var err error
@@ -334,8 +343,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	// Durably record that applications may write to this file. If the file may have had unreplicated commits,
-	// this step waits until now, when Resume has checked the file's content and accepted it.
+	// Durably record that applications may write to this file. For a file that matched the log, this was done
+	// earlier. A file that may have had unreplicated commits first had to pass the content check just above.
 	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -389,9 +398,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// No other node has the database, so the application will use this file, which has no rows. This node made
-	// the file read-only earlier, expecting to replace its content with a replica. Make the file writable
-	// again.
+	// This node made the local file read-only because it had no rows and was expected to be overwritten with
+	// another node's data. It turns out that no other node has the database. Make the file writable again, so
+	// that the application can use it.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -399,9 +408,9 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	return err
 }
 
-// findReplica copies the database from another node. It is called when this node has the database's transaction
-// log but no usable file. If the file is missing, findReplica first puts an empty read-only database at its
-// path. Otherwise an application could create a new file there, which would replace the cluster's database.
+// findReplica copies the database from another node when the primary's own file is missing or unusable. If the
+// file is missing, it first reserves the path with an empty read-only database. Otherwise an application could
+// create a new database there, which might then be replicated in place of the real one.
 func (r *Primary) findReplica(ctx context.Context) error {
 	d := r.Database
 	if d.Missing() {
@@ -416,10 +425,9 @@ func (r *Primary) findReplica(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch appends and publishes the log record that starts the epoch for this database. The record holds the
-// WAL location from which commits are read next. Normally that is the current end of the WAL. The written
-// argument is true if the WAL may hold commits that the log lacks. The record then keeps the last logged
-// location, so that those commits are read.
+// openEpoch logs and publishes a record that marks the start of this primary's epoch. The record also says
+// where to continue reading the WAL, which is normally its current end. Pass true if the WAL may hold commits
+// that are not logged yet. Reading then continues from the last logged commit, so that they are not skipped.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch

@@ -32,9 +32,9 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 	return err
 }
 
-// timeline returns the cluster's current timeline (the history of its terms). If t.Now is nil or a newer term
-// has begun, it returns the timeline as of the start of this term. The follower quarantines any local commits
-// that are not on the returned timeline.
+// timeline returns the cluster's history of epochs, which determines the local commits that a follower may
+// keep. It returns the latest version as long as the primary described by t is still the newest one. Otherwise
+// it returns the version from when that primary took over.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -79,26 +79,28 @@ func (f *Follower) pullFrom(ctx context.Context, node string, query pull.Since) 
 	return f.Database.pullBy(ctx, f.Upstream.Epoch, f.Upstream.Line, f.Upstream.client(node), query)
 }
 
-// client returns the pull client for a node, which all databases share.
+// client returns the client for fetching transactions from the given node. All databases share one client per
+// node.
 func (t *Upstream) client(node string) *pull.Client {
 	c, _ := t.clients.LoadOrStore(node, pull.NewClient(pull.ClientConfig{Dial: t.Dial(node)}))
 	return c.(*pull.Client)
 }
 
-// errQuiet ends a pull when no further transaction has arrived in time, usually within followLinger.
+// errQuiet is the reason for closing a stream of transactions from another node when the stream has gone idle.
+// It is not a failure.
 var errQuiet = errors.New("nothing more to pull")
 
 // followLinger is how long a streaming pull (see [pull.Since].Follow) stays open to wait for the next large
 // transaction. Without that wait, each transaction of a bulk load would need its own connection and handshake.
 const followLinger = 20 * time.Millisecond
 
-// PullFrom fetches the transactions that another node has beyond the local log, appends them to that log and
-// applies them. It fails at the first transaction that is not on the given timeline (the cluster's history). A
-// node may send such a transaction if it has not yet discarded commits that a failover lost.
+// PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
+// applies them. It fails if the other node sends a commit that is not in the given cluster history, such as one
+// lost in a failover.
 //
-// If query.Follow is set, PullFrom keeps receiving while large transactions arrive in quick succession. It
-// returns after the first transaction that is small enough for NATS. The primary pushes such transactions over
-// NATS, so they need no pull.
+// The primary pushes small transactions over NATS, but large ones must be fetched. If query.Follow is set,
+// PullFrom keeps the connection open for a burst of large transactions. It returns at the first small
+// transaction or after a short pause.
 func (d *Database) PullFrom(ctx context.Context, authority walstream.Epoch, line state.Line, dial pull.Dialer,
 	query pull.Since) error {
 	return d.pullBy(ctx, authority, line, pull.NewClient(pull.ClientConfig{Dial: dial}), query)
@@ -142,8 +144,9 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	return nil
 }
 
-// onTimeline reports whether a transaction's end position is on the timeline. It accepts a zero checksum,
-// because a large transaction's checksum is known and verified only once its pages have been read.
+// onTimeline reports whether position p belongs to the cluster's history, as opposed to a branch that a
+// failover discarded. It tolerates a zero checksum in p, because a large transaction's checksum is not known
+// until all its pages have been read.
 func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end

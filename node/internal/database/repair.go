@@ -85,14 +85,15 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
-// checkSource returns an error unless the replica may be reset to the position that a node or the archive
-// offers. That position must be on the timeline (the cluster's history). It must also not be older than this
-// node's last commit on that timeline.
+// checkSource checks that a copy of the database from another node or the archive may replace the local
+// replica. The copy's position must be part of the cluster's history. The copy must also include every commit
+// of that history that this node already has.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
 	}
-	// Resetting the replica to an older position would drop commits that this node has acknowledged.
+	// Reject a copy that is behind this node's log. Using it would lose commits that this node has
+	// acknowledged.
 	own := d.LastOnTimeline(line)
 	if at.Compare(own) < 0 {
 		return fmt.Errorf("%w: it is at %s, and this node's log is at %s", errBehind, at, own)
@@ -115,20 +116,19 @@ func (d *Database) RestoreReplica(ctx context.Context, authority walstream.Epoch
 	return d.repair(ctx, authority, dial, line, nil)
 }
 
-// repair fetches the pages that differ from another node's replica and applies them as one transaction, so that
-// readers are not interrupted. The log then restarts at that node's position. If the page size differs, the
-// replica is recreated instead.
+// repair makes the replica equal to another node's. It compares page checksums, fetches the pages that differ,
+// and applies them as one transaction, so that readers are not interrupted. The transaction log then restarts
+// at the other node's position. If the page size differs, the replica is recreated instead.
 //
-// The differing pages are identified by their stored checksums. The last argument is a recent verification
-// report, or nil. If there is no report or its list of damaged pages is incomplete, repair first recomputes the
-// checksums from the file. The pages that the report lists are always fetched, because checksums do not detect
-// every fault.
+// The stored checksums do not reflect damage to the file, so the caller may pass a report of damaged pages.
+// Those pages are always fetched. If the report is nil or incomplete, repair first recomputes all checksums
+// from the file.
 func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial pull.Dialer, line state.Line,
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages in the database's status, for the log message below.
 	if found == nil {
-		// No verification has listed the damaged pages, so pretend that an unknown page is damaged. That forces
-		// the full rescan below.
+		// Without a report, any page may be damaged. Substitute a report that is marked as incomplete, which
+		// makes the code below recompute the checksums of all pages.
 		found = &dbfile.Report{Unlisted: 1}
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
@@ -238,8 +238,9 @@ func (d *Database) createFrom(ctx context.Context, authority walstream.Epoch, tx
 	return d.Fence(ctx)
 }
 
-// buildReplica creates the replica's file, checksum table and state record from a complete download (the
-// spool). It closes the spool, whose file may have become the replica.
+// buildReplica turns a complete download of the database into a replica, including its page checksums and other
+// bookkeeping files. If possible, the downloaded file itself becomes the replica, which avoids a copy.
+// buildReplica closes the download.
 func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *pull.Spool) (err error) {
 	if err := d.prepareForReplica(); err != nil {
 		return err
@@ -262,9 +263,9 @@ func (d *Database) buildReplica(ctx context.Context, txn *walstream.Txn, spool *
 	return errors.Join(err, spool.Close())
 }
 
-// fetch downloads another node's pages into a temporary file (the spool). It skips the pages whose checksums
-// match the local ones in the have argument; if that is nil, it downloads all pages. It resumes an interrupted
-// download if there is one. On success, the caller must close the spool.
+// fetch downloads another node's pages into a temporary file, resuming an interrupted download if there is one.
+// If the caller passes the checksums of the local pages, fetch downloads only the pages that differ. On
+// success, the caller must close the returned Spool.
 func (d *Database) fetch(ctx context.Context, dial pull.Dialer, line state.Line, have pull.Sums,
 	pageSize uint32) (*walstream.Txn, *pull.Spool, error) {
 	spool, err := pull.OpenSpool(d.spoolPath(), d.Name)
@@ -317,8 +318,8 @@ func (d *Database) progressDue() bool {
 // restartLog restarts the log at the position of a repaired or seeded replica, whose content must already be
 // durable. The pages argument is the number of pages that a repair wrote, or 0 for a new replica.
 //
-// A crash just before this step is harmless: the replica's recorded position is then not in the log, so the
-// replica is repaired again.
+// A crash just before this call is harmless. At the next start, the node finds that the replica does not match
+// the log, and repairs it again.
 func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}

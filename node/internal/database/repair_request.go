@@ -35,10 +35,10 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 // errRepairRequested interrupts streaming so that a requested repair can start.
 var errRepairRequested = errors.New("repairing the replica on request")
 
-// replaceUnopenable moves an unusable database file aside, so that a requested repair can fetch the whole
-// database. err is the result of opening and checking the file. If err means that the file cannot be opened or
-// is not this cluster's replica, replaceUnopenable renames the file and returns an error that wraps
-// [dbfile.ErrAbsent]. Otherwise it returns err.
+// replaceUnopenable lets a repair proceed when the database file is beyond repair. The caller passes the error
+// that it got from opening the file. If the file cannot be opened or is not this cluster's replica,
+// replaceUnopenable renames it. It then returns [dbfile.ErrAbsent], wrapped, so that the caller downloads the
+// whole database. Any other error is returned unchanged.
 func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err
@@ -50,8 +50,8 @@ func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	return fmt.Errorf("open %s: %w", d.Path, dbfile.ErrAbsent)
 }
 
-// finishRepairs closes the channel of each repair request in progress, to signal that the replica has caught
-// up. Requests that have not been started stay pending.
+// finishRepairs tells the callers that requested a repair that the replica is repaired and has caught up.
+// Requests that arrived after the repair began are not completed; they need another repair.
 func (f *Follower) finishRepairs() {
 	f.repairMu.Lock()
 	defer f.repairMu.Unlock()

@@ -71,8 +71,8 @@ func TestRejoin(t *testing.T) {
 	}
 }
 
-// A deposed primary crashes at four successive stages of rejoining the cluster. It still completes the
-// rejoin, and quarantines its commits only once.
+// TestRejoinIsCutOff checks that a former primary can rejoin the cluster although it crashes at four successive
+// stages of doing so. It must save exactly one copy of the commits that it lost in the failover.
 func TestRejoinIsCutOff(t *testing.T) {
 	t.Parallel()
 	old, next, stop := promoted(t)
@@ -141,8 +141,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	old, next, stop := promoted(t)
 	defer stop()
 	s := newTestNode(t)
-	// Build a history in which epoch 3 directly follows commit 2 of epoch 1. The source node is in epoch 2,
-	// which that history skips.
+	// The node that the test copies from is in epoch 2. Build a cluster history that goes straight from epoch 1
+	// to epoch 3, so that this node's data is not part of it.
 	line := timelineOf(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
 	if err := s.d.RestoreReplica(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffTimeline) {
@@ -262,7 +262,9 @@ func TestRollForward(t *testing.T) {
 	app.Insert(4)
 	s.follow(primary, 1, timelineOf(), primary.reach(5))
 	last := s.d.TXLog.Last("app")
-	s.close() // simulate a power loss that reverts the file but not the log
+	// Simulate a power loss: stop the node and put back an older copy of the database file. The transaction log
+	// keeps the newer commit.
+	s.close()
 	dbtest.Must(t, durable.Remove(s.path+"-wal"))
 	dbtest.Must(t, durable.Remove(s.path+"-shm"))
 	dbtest.Run(t, "cp", before, s.path)

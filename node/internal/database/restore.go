@@ -21,8 +21,10 @@ import (
 
 // RestoreFromArchive creates a read-only replica from a restore point in the archive, and restarts the log at
 // that position. The replica must not exist yet. Downloaded objects are kept until the restore succeeds, so an
-// interrupted restore can resume. The restore fails if this node has promised a candidate a higher epoch than
-// the authority argument.
+// interrupted restore can resume.
+//
+// The restore runs on behalf of the given epoch. It fails if an election for a newer epoch has reached this
+// node.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
@@ -69,9 +71,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Check only now, after the slow download, that no higher epoch has been promised to a candidate.
-		// Gate.Enter also blocks this node's replies to candidates until restoreOnce returns, so calling it
-		// earlier could stall an election.
+		// Check that no election for a newer epoch has reached this node, and hold off such elections until the
+		// restore is complete. Do this only after the slow download, so that an election is not kept waiting
+		// for it.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -117,7 +119,8 @@ func (d *Database) clearStrayWAL() error {
 		return err
 	}
 	wal := d.Path + "-wal"
-	// The WAL may belong to a database file that was renamed, so keep it.
+	// A non-empty WAL may hold commits, for example if someone moved the database file away without it. Rename
+	// the WAL instead of deleting it.
 	if st, err := os.Lstat(wal); err == nil && st.Size() > 0 {
 		aside := d.AsidePath() + "-wal"
 		d.Logger.Warn("renamed a WAL whose database file is missing", "database", d.Name, "path", wal, "aside", aside)
@@ -143,17 +146,18 @@ type Occupant int
 const (
 	free    Occupant = iota // no file, or only the empty read-only database with which lsnode reserves the path
 	Ours                    // a file that an earlier restore created before it was interrupted
-	Foreign                 // a file that is not known to come from an earlier restore on this node
+	Foreign                 // any other file, such as a database that an application created
 )
 
-// PathOccupant returns what is at the path of a database that is to be restored and has no log yet.
+// PathOccupant classifies the file, if any, that is at the database's path. Call it before restoring a database
+// that has no transaction log yet.
 func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 	if _, err := os.Lstat(d.Path); errors.Is(err, fs.ErrNotExist) || apply.IsPlaceholder(d.Path) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		// A restore writes a state file along with the database. That file is missing, so the database file has
-		// another origin.
+		// An earlier restore would have left a state file for this database. There is none, so the database
+		// file must have come from somewhere else.
 		return Foreign, nil
 	}
 	if err := d.Open(ctx, false); err != nil {

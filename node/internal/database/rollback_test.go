@@ -78,8 +78,10 @@ func TestPutBack(t *testing.T) {
 	dbtest.WantRows(t, primary.path, "1 2 3 9")
 }
 
-// A connection caches the schema and stays idle during a rollback and a later schema change. It must then
-// notice that its cached schema is outdated.
+// TestPutBackForgetsNoSchema checks that restoring a live database to an earlier state does not leave
+// connections with a stale schema. One connection caches a table's definition and then sits idle. Meanwhile the
+// restore removes the table, and an application re-creates it with other columns. The idle connection's next
+// statement must use the new definition.
 func TestPutBackForgetsNoSchema(t *testing.T) {
 	t.Parallel()
 	primary := newTestNode(t)
@@ -171,7 +173,8 @@ func afterBusy(s *testNode) <-chan struct{} {
 			if errors.Join(err, err2) != nil {
 				return false
 			}
-			inode := fmt.Sprintf(":%d ", shm.Sys().(*syscall.Stat_t).Ino) // /proc/locks also lists locks on other files
+			// /proc/locks identifies files by inode number. Look only for locks on the -shm file.
+			inode := fmt.Sprintf(":%d ", shm.Sys().(*syscall.Stat_t).Ino)
 			for line := range strings.Lines(string(out)) {
 				if strings.Contains(line, "-> OFDLCK") && strings.Contains(line, inode) {
 					return true

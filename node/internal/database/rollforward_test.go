@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// afterPowerLoss returns a node that was primary in epoch 1 and logged rows 1 to 4 as commits 2 to 5, but
-// whose file has reverted to row 2.
+// afterPowerLoss returns a former primary whose database file lost its last two commits in a simulated power
+// loss. The file has rows 1 and 2, but the transaction log has rows 1 to 4.
 func afterPowerLoss(t *testing.T) *testNode {
 	t.Helper()
 	s := newTestNode(t)
@@ -55,7 +55,9 @@ func TestFileLosesPower(t *testing.T) {
 		repair bool
 		rows   string   // expected rows in the file afterwards
 		kept   []string // expected rows in each quarantine entry
-		logged []uint64 // Expected number of logged commits in each quarantine entry.
+		// logged has one number for each database copy that the node should set aside. It says how many of the
+		// copy's lost commits had reached the transaction log.
+		logged []uint64
 	}{
 		"as follower":                 {rows: "1 2 3 4"},
 		"as candidate":                {keep: true, rows: "1 2 3 4"},

@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// If a primary's file is overwritten while lsnode is stopped and keeps its inode number, the new content is
-// not mistaken for application commits. Another database's content is quarantined, and the log is
-// unchanged.
+// TestFileWrittenOverWhileStopped overwrites a primary's database file while lsnode is stopped, keeping the
+// inode number. After a restart, the node must not mistake the new content for application commits and log it.
+// If the content came from an unrelated database, the node must save a copy for the operator.
 func TestFileWrittenOverWhileStopped(t *testing.T) {
 	t.Parallel()
 	const schema = "CREATE TABLE u(a);"
@@ -94,8 +94,8 @@ func recreateWithSameInode(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		// The new file has the wrong inode number. Keep that number in use, so that the next file created gets
-		// a different one.
+		// The new file did not get the deleted file's inode number. Move it away instead of deleting it, so
+		// that the next attempt cannot get the same number again.
 		dbtest.Must(t, os.Rename(path, f.Name()))
 	}
 	t.Skip("this file system gives no inode's number again")

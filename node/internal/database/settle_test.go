@@ -320,8 +320,9 @@ func TestPrimaryLosesItsTable(t *testing.T) {
 	dbtest.WantRows(t, follower.path, "1 2 3 4")
 }
 
-// A file that is not in WAL mode, or not a database at all, gets ErrForeign like any other file that is not
-// this cluster's replica. With --replace it is renamed.
+// TestForeignFileOfAnotherKind puts a non-WAL database, or a file that is no database at all, at a replica's
+// path. The follower must report ErrForeign, as it does for any unrelated database. With --replace, it must
+// rename the file instead.
 func TestForeignFileOfAnotherKind(t *testing.T) {
 	t.Parallel()
 	for name, make := range map[string]func(path string){
@@ -391,7 +392,8 @@ func TestForeignFile(t *testing.T) {
 	}
 }
 
-// --replace does not rename this cluster's own replica.
+// TestReplaceSparesOwnCopies checks that the --replace flag leaves a valid replica in place. The flag is meant
+// to move only unrelated files out of the way.
 func TestReplaceSparesOwnCopies(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

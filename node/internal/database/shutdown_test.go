@@ -81,8 +81,9 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			// A copied file with rows "1 2" is an unmodified older copy of the database. It holds no data that
-			// the log lacks, so it needs no quarantine.
+			// Check that the node saved the file that was copied over its database. The exception is the
+			// unmodified old backup, which has only rows 1 and 2. The log already has those rows, so there is
+			// nothing to save.
 			if want != "1 2" {
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)

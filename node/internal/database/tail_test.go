@@ -8,9 +8,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// When a primary steps down, it logs the commits that applications made after its lease expired. The next
-// candidate can then learn of them. The node does not log them if it has already promised a higher epoch to a
-// candidate.
+// TestLastCommitsOfATermAreLogged checks what happens to a commit that slips in after the primary's lease
+// expires, before the database becomes read-only. Normally the node logs it while stepping down, so that the
+// next election takes it into account. If an election for a newer epoch has already reached the node, it must
+// not log the commit.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

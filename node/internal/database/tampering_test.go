@@ -18,8 +18,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// tamperings lists ways in which operators and applications interfere with a replica's files, each with the
-// rows expected in quarantine afterwards.
+// tamperings lists ways in which operators and applications interfere with a replica's files. Before a follower
+// repairs its replica, it may save a copy of the altered file. Each case gives the rows expected in that copy.
 var tamperings = []struct {
 	name string
 	do   func(t *testing.T, s *testNode)
@@ -144,8 +144,9 @@ func TestCopyIsPutBackInItsPlace(t *testing.T) {
 	}
 }
 
-// If another file is renamed over the replica and the replica's WAL remains, the follower detects that,
-// although the new file looks like the replica when read through that WAL.
+// TestFileBesideTheWALOfTheCopy checks that a follower notices when another database is moved into its
+// replica's place. The replica's WAL stays behind, and its pages mask the differences in the new file. The
+// follower must still detect the swap and restore the replica.
 func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -326,9 +327,10 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 	}
 }
 
-// A follower replaces an application's file at the replica's path if the file's tables are empty. Rows in a
-// schema migration table, such as django_migrations, do not count. If the file has other rows, the follower
-// refuses it and leaves it alone.
+// TestTablesMadeBeforeTheCopy covers an application that creates its database on a follower before the replica
+// arrives. If all tables are empty, the follower replaces that database with the replica. Rows in a migration
+// table, such as django_migrations, do not count. If there are other rows, the follower reports an error and
+// leaves the file alone.
 func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	for _, made := range []struct {
@@ -410,17 +412,18 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	// Add epoch 2 to the cluster's history without a position at which this database starts. The second node
-	// lacked the database when it was promoted.
+	// Record in the cluster's history that the second node became primary in epoch 2. Such a record normally
+	// lists that node's position in each database. Here it lists none, because the node did not have the
+	// database yet.
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
 	first.wantQuarantined("")
 }
 
-// If a replica becomes unreadable while it is open, the follower renames it and downloads a new one. In
-// practice this happens when an operator moves a database that is in use over the replica, without that
-// database's WAL.
+// TestCopyBecomesUnreadable checks that a follower renames a replica that becomes unreadable, and downloads a
+// new one. In practice this happens when an operator replaces the replica with another database's main file but
+// forgets its WAL.
 func TestCopyBecomesUnreadable(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)

@@ -32,8 +32,9 @@ func lapse(t *testing.T) (s *testNode, before walstream.TXID, renew func()) {
 	return s, before, func() { lapsed.Store(false) }
 }
 
-// If the lease is renewed just after it expired, the primary logs the commits made while it was expired, and
-// those made afterwards.
+// TestLapseEndsNoCapture checks that replication survives a brief lapse of the primary's lease. An application
+// commits once during the lapse and once after the lease is renewed. Both commits must reach the transaction
+// log.
 func TestLapseEndsNoCapture(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)

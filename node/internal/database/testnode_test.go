@@ -116,8 +116,8 @@ func (s *testNode) leadWhile(epoch walstream.Epoch, valid func() bool) (stop fun
 	return s.leadAs(&Session{Epoch: epoch, Valid: valid, AfterSwitchover: true})
 }
 
-// leadAs is like lead, with a custom session. Only Epoch and Valid are required. By default no other node
-// can become primary or supply a database.
+// leadAs runs the node as primary with the given session, and waits until the database is writable. The session
+// needs only Epoch and Valid. By default no other node can become primary or supply a database.
 func (s *testNode) leadAs(term *Session) (stop func()) {
 	s.t.Helper()
 	cancel, ended := s.begin(term)
@@ -305,9 +305,10 @@ func (s *testNode) wantRecord(want string) {
 	}
 }
 
-// settle makes the file read-only, reconciles it with the log and the given cluster history, and reports
-// whether it needs a repair. If candidate is true, the node acts as if it were about to become primary, and
-// assumes that other nodes have replicas.
+// settle runs the recovery that a node performs on its database before it becomes a follower. With candidate
+// set, it runs the variant for a node that is about to become primary. Recovery makes the database read-only
+// and reconciles it with the transaction log and the given cluster history. settle reports whether the database
+// still needs a repair.
 func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {

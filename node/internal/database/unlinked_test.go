@@ -9,15 +9,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A former primary quarantines its unlinked database file if the last commits have not reached a quorum. The
-// log alone cannot preserve those commits: it is not a complete database, and it is reset when the node
-// downloads a new replica.
+// TestLoggedTailOfAReplacedFileIsKept deletes a former primary's database file while the node still has it
+// open. If the last commits have not reached a quorum, the node must save a copy of the deleted file. The
+// transaction log is not enough: it holds no complete database, and it is reset when the node downloads a new
+// replica.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		replace bool
-		// synced is the last commit that is durable on a quorum. The node has logged rows 1 to 3 as commits 2
-		// to 4, so 4 means that a quorum has every row.
+		// synced is the last commit that a quorum has on disk. The node's own last commit is 4, so a lower
+		// value leaves some commits only on this node.
 		synced walstream.TXID
 	}{"removed": {false, 2}, "made anew": {true, 2}, "with nothing that is here alone": {false, 4}} {
 		t.Run(name, func(t *testing.T) {
@@ -34,8 +35,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.quarantineEntry()
-			// The node does not know yet whether another node received commits 3 and 4. The quarantine entry
-			// therefore reports one commit and marks that number as inexact.
+			// Two commits may be lost, but the node cannot know yet whether another node received them. It
+			// reports the smallest nonzero count, 1, and marks the count as inexact.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
@@ -44,8 +45,9 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	}
 }
 
-// If the database file was removed while lsnode was stopped, its unreplicated commits cannot be quarantined.
-// The node reports their loss in an error message, unless it quarantined them earlier.
+// TestLostTailIsTold checks that a node reports the loss of unreplicated commits if its database file was
+// deleted while lsnode was stopped. In a second case, the node had saved a copy of the file before it stopped.
+// Nothing is lost then, so it must not report a loss.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

@@ -137,7 +137,8 @@ func TestPrimaryResignsWhenWALAndIndexDisagree(t *testing.T) {
 	s.wantLockedOut(app)
 }
 
-// A follower whose files become unusable is repaired although a reader keeps the old wal-index in use.
+// TestFollowerWithUnusableFiles checks that a follower repairs its replica after the database file, the WAL or
+// the -shm file is emptied or deleted. An application stays connected the whole time.
 func TestFollowerWithUnusableFiles(t *testing.T) {
 	t.Parallel()
 	for name, script := range map[string]string{

@@ -33,8 +33,9 @@ func TestMistypedExclusionHoldsDelivery(t *testing.T) {
 	}
 }
 
-// Renaming an excluded table or column must not reveal its values. Delivery stalls, and a request to resend a
-// table is rejected. Delivery resumes once the sink's options exclude the new name.
+// TestMigrationHoldsDelivery checks that a rename cannot leak a table or column that a webhook is configured
+// not to receive. After the rename, lsnode must stop sending to the webhook and reject requests to resend
+// tables. It must resume once the configuration excludes the new name.
 func TestMigrationHoldsDelivery(t *testing.T) {
 	const rebuild = `CREATE TABLE sales(id INTEGER PRIMARY KEY, status, note, x); INSERT INTO sales SELECT *, 1 FROM orders;
 		DROP TABLE orders`
@@ -64,8 +65,9 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// Delivery stalls if an excluded column is renamed before the initial snapshot of all rows reaches its table.
-// In that case no schema event reports the rename.
+// TestRenameDuringSnapshotHoldsDelivery checks that renaming an excluded column does not leak its values to a
+// new webhook. The rename happens before the table's existing rows are sent, so the sender never sees a rename
+// event. It must still notice that the column is missing, and stop sending.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

@@ -31,8 +31,8 @@ type cluster struct {
 	err     error           // if set, SaveOffsets fails with it; guarded by mu
 
 	epoch uint64 // the epoch in which the next Sender runs
-	// startAtEnd marks the receivers that skip a database's existing rows. It is passed to the next Sender as
-	// Config.StartAtEnd.
+	// startAtEnd becomes [Config.StartAtEnd] when a test starts a [Sender]. It marks the receivers that get
+	// only new changes and no existing rows.
 	startAtEnd map[Pair]bool
 }
 
@@ -182,9 +182,9 @@ type webhookBody struct {
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// A resent request must equal the original, with two exceptions. Snapshot rows may be batched differently.
-		// The request's timestamp may differ for begin and complete events and for events without a commit time
-		// (negative ts_ms).
+		// A resent request must be identical to the original, with two exceptions. Requests that carry a
+		// table's existing rows may be batched differently, so they are not compared. Requests without a commit
+		// time get the current time as their timestamp, so only their data is compared.
 		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}
@@ -205,7 +205,8 @@ func (s *shop) apply(id string, body []byte) {
 	}
 }
 
-// matches reports whether the shop's copy has the same rows as w.
+// matches reports whether the database that this fake webhook receiver has built from events has the same rows
+// as w.
 func (s *shop) matches(w *cdctest.Source) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,8 +23,9 @@ func newSetup(t *testing.T, script string) (*cdctest.Source, member, *shop, stri
 
 var shopApp = Pair{"shop", "app"}
 
-// A new receiver skips the existing rows. If its saved offset is later lost, it is sent all rows. Each such
-// resend must use new message IDs, or the receiver would drop unchanged rows as duplicates.
+// TestMissingOffset checks that a webhook is sent all rows again whenever lsnode loses the record of its
+// progress. The test deletes that record twice. The rows must have new message IDs each time, or the webhook
+// would drop them as duplicates.
 func TestMissingOffset(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'old',2)")
 	m.startAtEnd = map[Pair]bool{shopApp: true}
@@ -42,15 +43,18 @@ func TestMissingOffset(t *testing.T) {
 	}
 }
 
-// Two receivers at one endpoint get distinct message IDs. Older lsnode versions gave them the same IDs. After
-// an upgrade, events that the older version may already have sent keep their old IDs. A sole receiver also
-// keeps the old ID format.
+// TestMessageIDs checks that two sinks get different message IDs for the same change, so that they can share a
+// webhook URL.
+//
+// Older lsnode versions used the same IDs for all sinks. After an upgrade, the old IDs must remain in use for
+// changes that may already have been sent. They also remain if there is only one sink.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string
 		epoch     uint64 // The sender's epoch. The change under test is always in epoch 1.
 		upgraded  bool
-		plain     bool // Expect the older version's message IDs, which lack a per-receiver tag.
+		// plain is true if all receivers should get the same message IDs, as they did in older lsnode versions.
+		plain bool
 	}{
 		"new receivers":         {[]string{"a", "b"}, 1, false, false},
 		"pending at an upgrade": {[]string{"a", "b"}, 2, true, true},

@@ -39,9 +39,9 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch in which this node is primary
-	// StartAtEnd marks each receiver that was just added for a database that already existed. Such a receiver
-	// gets only new changes of that database, unless it has the option from=start. Any other receiver without a
-	// saved offset first gets all existing rows. The Sender modifies the map.
+	// StartAtEnd marks the receivers that were just added to an existing database. They skip its existing rows
+	// and get only new changes, unless they have the option from=start. An unmarked receiver with no saved
+	// progress gets all rows. The Sender modifies the map.
 	StartAtEnd map[Pair]bool
 }
 
@@ -58,7 +58,8 @@ type Sender struct {
 	since time.Time          // when saves started failing; guarded by mu
 }
 
-// target holds a receiver's state that is shared by all the databases whose changes it receives.
+// target is the run-time state of one receiver. If the receiver subscribes to several databases, they all share
+// one target.
 type target struct {
 	*Receiver
 	publisher
@@ -129,8 +130,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// A new receiver may skip a database's existing rows only the first time its delivery starts. If
-			// the database is later unregistered and registered again, the receiver must get all rows.
+			// A new receiver may skip the database's existing rows, but only this once. If the database is
+			// later unregistered and registered again, the receiver must get all rows.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -138,7 +139,7 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 	}
 }
 
-// resumeFacts collects the inputs that decide from which offset the pair's database is sent to its receiver.
+// resumeFacts collects what is needed to decide where to start sending one database's changes to one receiver.
 func (s *Sender) resumeFacts(pair Pair) resumeFacts {
 	saved := func(receiver string) offset { return parseOffset(s.cfg.Node.Offset(Pair{receiver, pair.Database})) }
 	return resumeFacts{saved: saved(pair.Receiver), startAtEnd: s.cfg.StartAtEnd[pair], epoch: s.cfg.Epoch, tag: newTag(),
@@ -152,9 +153,9 @@ func (s *Sender) saveOffsets(ctx context.Context) error {
 	return s.saveOffsetsUnless(ctx, func() bool { return false })
 }
 
-// saveOffsetsUnless stores changed offsets in the cluster state. It first waits for any concurrent save, which
-// may already store the caller's offset. It then calls the callback, and does nothing if the callback returns
-// true.
+// saveOffsetsUnless stores the receivers' progress in the cluster state. Saves run one at a time, so an earlier
+// save may do the caller's work while the caller waits. The callback reports whether that has happened, in
+// which case saveOffsetsUnless does nothing.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
@@ -191,10 +192,12 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	Offset   string // last acknowledged event ID; empty if none; [changelog.Start] if the receiver needs all rows
-	Err      error
-	Since    time.Time // when the failures started, if Err is set
-	Warning  string    // a likely mistake in the options that does not stop delivery
+	// Offset is the ID of the last event that the receiver acknowledged, or empty if there is none. It is
+	// [changelog.Start] if delivery must begin by sending all existing rows.
+	Offset  string
+	Err     error
+	Since   time.Time // when the failures started, if Err is set
+	Warning string    // a likely mistake in the options that does not stop delivery
 }
 
 // Status returns the status of each receiver that subscribes to db.

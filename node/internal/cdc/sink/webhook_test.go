@@ -215,7 +215,8 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// TestClusterCannotKnow checks that nothing is sent until offsets can be saved in the cluster state.
+// TestClusterCannotKnow checks that a webhook gets no requests until lsnode can record the delivery's progress
+// in the cluster state.
 func TestClusterCannotKnow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -270,8 +271,8 @@ func TestParseReceiver(t *testing.T) {
 	}
 }
 
-// A large value that consists of "<" characters arrives whole. The sender does not escape them, which would
-// inflate the request beyond 1 MiB.
+// TestHTMLIsNotEscaped checks that a large value made of "<" characters reaches a webhook whole. If the JSON
+// encoder escaped each one as \u003c, the request would exceed 1 MiB.
 func TestHTMLIsNotEscaped(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'page',printf('%.*c',500000,'<'))")
 	send(t, m, receiver)

@@ -61,9 +61,9 @@ func (s *Set) Names() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// unregistered reports whether a database was removed from replication, according to the cluster state or this
-// node's own registry. The registry's record counts even if the cluster state disagrees, because that state may
-// be stale. [Set.Reclaim] clears the registry's record.
+// unregistered reports whether a database was removed from replication. A removal is recorded both in the
+// cluster state and on this node's disk. Either record suffices, because this node's view of the cluster state
+// may be stale. [Set.Reclaim] clears the local record if the database is registered again.
 func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
@@ -139,10 +139,9 @@ func (s *Set) All() []*database.Database {
 	return s.sorted
 }
 
-// Fence calls Fence on each database in [Set.ClusterDatabases] that has a path on this node, to make it
-// read-only. The calls run concurrently, so that a busy database does not delay the others. If a call rejects a
-// file as unusable or as not this cluster's replica, the database gets the status "refused". That is not
-// returned as an error.
+// Fence makes this node's copies of the cluster's databases read-only. It handles them concurrently, so that a
+// busy database does not delay the others. An unusable or unrelated file at a database's path does not make
+// Fence fail; that database gets the status "refused" instead.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup
@@ -184,7 +183,8 @@ func (s *Set) Fence(ctx context.Context) error {
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
-	// A database without a log was never replicated, so its file is left as it is.
+	// Retry until the database is read-only. Skip the loop if the transaction log is empty: such a database was
+	// never replicated, so it may stay writable.
 	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
 		// Make the database read-only before closing it, because later writes would not be replicated.
 		err := d.Fence(ctx)

@@ -22,10 +22,11 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles adds missing file names of databases to the cluster state, because earlier versions did not store
-// them there. It does so only for files that were found in the watched directory and do not end in ".db". It
-// also warns about local replicas whose file name differs from the one in the cluster state. It runs until ctx
-// is done.
+// NameFiles fills in the database file names that earlier lsnode versions did not store in the cluster state.
+// Without a stored name, other nodes call their replica NAME.db. NameFiles therefore publishes the names of
+// files in the watched directory that do not end in ".db".
+//
+// It also warns about local replicas whose file name differs from the stored one. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the node that was primary at the last attempt to publish its file name.
 	tried, warned := map[string]string{}, map[string]bool{}
@@ -46,8 +47,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Publish each file name at most once per primary. A Raft leader that runs an older version
-			// discards the name, so retrying with the same leader would not help.
+			// Try to store the file name in the cluster state only once, until the primary changes. Older
+			// lsnode versions discard the name, so immediate retries could go on forever.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

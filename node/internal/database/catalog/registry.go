@@ -36,15 +36,17 @@ type Registry struct {
 
 	mu    sync.Mutex
 	flags map[string]string // Paths by database name, from the configuration (such as --db). Guarded by mu.
-	// Maps a database name to a path that this node used for it earlier: one that it chose, found in a scan, or
-	// kept after [Registry.Forget]. Persisted. Guarded by mu.
+	// remembered maps a database name to the path that this node last used for it, so that the node picks the
+	// same path again. It is persisted, and guarded by mu.
 	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
 	// Paths by database name, from the watched directory. An entry stays after its file has disappeared. Guarded
 	// by mu.
 	found map[string]string
-	gone  map[string]bool // Names of discovered databases whose previous file the last scan did not find. Guarded by mu.
+	// gone holds the names of databases whose file has disappeared from the watched directory, as of the last
+	// scan. Guarded by mu.
+	gone map[string]bool
 	// refused holds the reason for each database name, file or directory that the last scan rejected. Guarded
 	// by mu.
 	refused map[string]string
@@ -149,9 +151,9 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	return added, moved, gone, errors.Join(errs...)
 }
 
-// ownerLocked looks for another database that uses the file at path, and returns its name and recorded path.
-// It considers only configured, registered and discovered databases, and returns empty strings if there is
-// none.
+// ownerLocked checks whether the file at path is already in use under a different database name. It returns
+// that name and its path, or empty strings if there is none. It ignores paths that the node merely remembers
+// from earlier use.
 func (r *Registry) ownerLocked(name, path string) (other, at string) {
 	id := config.FileIdentity(path)
 	for _, known := range []map[string]string{r.flags, r.added, r.found} {
@@ -287,8 +289,8 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			// Allow a database to be registered at a path other than the one that this node remembers for it.
-			// The remembered paths are the first map in the list.
+			// Index 0 is r.remembered, which holds the paths that this node used in the past. Such a path does
+			// not prevent registering the same database at a new path.
 			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
@@ -302,8 +304,8 @@ func (r *Registry) Register(name, path string) error {
 	return nil
 }
 
-// Forget durably undoes [Registry.Register], but remembers the path. If another node registers the database
-// again, this node puts its replica at that path.
+// Forget durably removes a database that was added at run time. It remembers where the database's file was. If
+// another node registers the database again, this node puts its replica in the same place.
 func (r *Registry) Forget(name string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -322,9 +324,9 @@ func (r *Registry) Forget(name string) error {
 	return nil
 }
 
-// Changed returns a channel that is closed when the operator next adds a database, or [Registry.Forget] removes
-// one. It is also closed when a scan of the watched directory accepts a new file, or finds that an accepted
-// file has disappeared or returned.
+// Changed returns a channel that signals when to list the databases again. It is closed when a database is
+// added, or is removed by [Registry.Forget]. It is also closed when a database's file disappears from the
+// watched directory or returns to it.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }
@@ -345,9 +347,8 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one gets the
-	// name. Sort a file first if the registry has already stored its path for that name, so that the file keeps
-	// the name.
+	// Two files can map to the same database name, such as app.db and app.sqlite. The first one in the list
+	// wins. Put the file that had the name before in front, so that a newcomer cannot take it over.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
@@ -380,8 +381,8 @@ func (r *Registry) ScannedDirs() []string {
 	return r.folders
 }
 
-// rankLocked returns a sort key: 0 if the registry has stored the file's path for its database name, and 1
-// otherwise.
+// rankLocked returns a sort key that decides between files competing for one database name. The file that this
+// node remembers under that name gets 0 and sorts first; any other file gets 1.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0
@@ -396,10 +397,13 @@ func (r *Registry) addFoundLocked(f foundFile) bool {
 	flag, named := r.flags[f.name]
 	switch {
 	case f.link && taken:
-	case f.link: // Links are not followed: a user who can write to this directory may not be allowed to read the target.
+	// Do not follow symbolic links. A user could otherwise plant one to make lsnode replicate a file that the
+	// user has no permission to read.
+	case f.link:
 		r.refused[f.name] = fmt.Sprintf("%s is a symbolic link, which is not followed; specify the file with --db %s=PATH",
 			f.path, f.name)
-	// The file that had this name is gone and its database was unregistered, so the new file can take the name.
+	// Another file used to have this database name. That file is gone and its database was unregistered, so the
+	// new file can take over the name.
 	case taken && have != f.path && r.detached[f.name] && !exists(have):
 		r.found[f.name] = f.path
 		delete(r.gone, f.name)
@@ -433,8 +437,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// Vacant reports whether the last scan of the watched directory found no file for the named database. A file
-// that the scan rejected does not count. Vacant returns false before the first scan.
+// Vacant reports whether the watched directory has no acceptable file for the named database, as of the last
+// scan. It returns false before the first scan.
 func (r *Registry) Vacant(name string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -41,8 +41,8 @@ func (s *Set) UnregisteredWritable(ctx context.Context) (names []string) {
 	return names
 }
 
-// SyncReplicas makes the logged transactions durable in the files of the open databases. Failures are only
-// logged.
+// SyncReplicas fsyncs the files of all open databases, so that their transaction logs can be trimmed safely. If
+// a sync fails, it prints a warning and continues.
 func (s *Set) SyncReplicas(ctx context.Context) {
 	for _, d := range s.All() {
 		if err := d.SyncReplica(ctx); err != nil && ctx.Err() == nil {
@@ -60,7 +60,8 @@ func (s *Set) CreatePlaceholders() {
 		if err == nil {
 			err = d.CreatePlaceholder()
 		}
-		if err != nil { // Not fatal: the replica can be created without a placeholder.
+		// The empty database only reserves the path, so replication can proceed without it.
+		if err != nil {
 			s.Shared.Logger.Warn("cannot create a placeholder; "+
 				"an application could create its own database at the replica's path", "database", name,
 				"error", err)

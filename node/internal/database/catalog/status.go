@@ -27,12 +27,12 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 	return all
 }
 
-// Writable reports whether this primary has finished making its databases writable. Databases that are not
-// expected to become writable, such as refused files, are ignored.
+// Writable reports whether this primary has finished making its databases writable. It ignores databases that
+// are not expected to become writable, such as one whose file lsnode cannot replicate.
 func (s *Set) Writable() bool { return s.lastPending() == "" }
 
-// lastPending returns the alphabetically last database that is expected to become writable but is not yet,
-// or "" if there is none.
+// lastPending returns a database that the primary has yet to make writable, or "" if there is none. It picks
+// the last one in name order, because that one usually takes longest and so is the best one to poll.
 func (s *Set) lastPending() string {
 	for _, name := range slices.Backward(s.Names()) {
 		if s.isPending(name) {
@@ -62,8 +62,8 @@ func (s *Set) Dirs() []string {
 	for _, d := range s.All() {
 		dirs = append(dirs, filepath.Dir(d.Path))
 	}
-	// Also include databases that have a path but are not in use yet. Elections check these directories for a
-	// full disk, and the first election after a start may come before any database is opened.
+	// Also include the directories of databases that are not open yet. Elections use this list to check for a
+	// full disk, and the first election can happen before any database is opened.
 	for _, name := range s.Names() {
 		if path, ok := s.Registry.Lookup(name); ok && s.Known(name) == nil {
 			dirs = append(dirs, filepath.Dir(path))

@@ -18,9 +18,9 @@ var ErrWitness = errors.New("this node is a witness and stores no databases")
 // that change, so waiters must poll.
 const WritablePollInterval = 10 * time.Millisecond
 
-// relistInterval is how often AwaitWritable checks the whole list of databases, in order to notice removed
-// ones. In between, it polls only the alphabetically last database that is not writable yet, which usually
-// opens last.
+// relistInterval is how often AwaitWritable rechecks all databases. In between, it saves work by polling just
+// one database that is not writable yet. Without the recheck, it could wait forever if that database were
+// removed.
 const relistInterval = 200 * time.Millisecond
 
 // Wait blocks until local readers see the given position of a database. It fails if the database is
