@@ -33,7 +33,8 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 6: %v", err)
 	}
-	// A late promise for epoch 4 must not undo the promise for epoch 6, so epoch 5 stays rejected.
+	// The gate rejects epochs below the highest one it has been given, which is 6. Giving it a lower epoch
+	// afterwards must not let epoch 5 back in.
 	g.Promise(4)
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 4 late: %v", err)
@@ -46,11 +47,13 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 		release()
 	}
 	refused := make(chan struct{})
-	go func() { defer close(refused); g.Promise(8) }() // a rejected Enter must not leave the lock held
+	// This call needs the gate's lock, so it would hang if the rejected requests above had left the lock held.
+	go func() { defer close(refused); g.Promise(8) }()
 	dbtest.Within(t, refused, "promise after refusals")
 }
 
-// Promising a higher epoch cancels the contexts that WithEpoch returned for lower epochs, and no others.
+// When the gate advances to a new epoch, it cancels work that is running for older epochs. Work for the new
+// epoch continues.
 func TestPromiseEndsWhatIsUnderALowerEpoch(t *testing.T) {
 	g := NewGate()
 	lower, cancel := g.WithEpoch(t.Context(), 5)

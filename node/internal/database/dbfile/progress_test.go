@@ -41,7 +41,8 @@ func TestLag(t *testing.T) {
 	check("caught up", second(7), 0, 0)
 	p.ObservePrimary(dbtest.At(1, 14), second(8)) // The replica is already past this position, so its lag is zero.
 	check("beyond what was heard", second(8), 0, 0)
-	p.ObservePrimary(dbtest.At(1, 15), second(6)) // a delayed report must not increase the lag
+	// An older report of the primary's position arrives late. It must not increase the lag.
+	p.ObservePrimary(dbtest.At(1, 15), second(6))
 	check("after a late word", second(8), 0, 0)
 }
 

@@ -10,17 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RenewSchema makes every connection on every node reload the schema. It ships and applies a transaction that
-// changes the schema cookie, SQLite's counter of schema changes, and returns that transaction's header. The
-// file must already contain all logged transactions, and the last argument is the newest one's header. If
-// applications can already write to the file, RenewSchema does nothing and returns that header.
+// RenewSchema makes every connection on every node reload the schema. It replicates and applies a transaction
+// that changes the schema cookie, SQLite's counter of schema changes.
 //
 // This is needed because a failover may have lost schema changes. If the cookie later reached the same value
 // again, a connection that cached the lost schema would use it for different tables.
+//
+// The database file must already contain all logged transactions. RenewSchema takes the header of the newest
+// logged transaction and returns the header of the new one. If applications can already write to the file, it
+// does nothing and returns the header that it was given.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// Take the write lock if this node does not hold it yet. The node lacks the lock if, for example, it has
-	// reopened the database after capture failed to start.
+	// Changing the schema cookie requires the database's write lock. The node usually holds that lock already,
+	// but not if it has just reopened the database after an error.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

@@ -17,7 +17,8 @@ func (d *Database) FlushShared(ctx context.Context) (walstream.Position, error) 
 // sharedFlush lets concurrent callers share one call to [Database.Flush]. The zero value is ready to use.
 type sharedFlush struct {
 	mu sync.Mutex
-	// next is the result of the upcoming flush, which new callers can still share. It is nil if no flush is
+	// next receives the result of a call to [Database.Flush] that is about to start. A goroutine that arrives
+	// before the call starts waits for this result instead of flushing again. The field is nil if no call is
 	// about to start. Guarded by mu.
 	next *flushResult
 }

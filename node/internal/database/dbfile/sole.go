@@ -16,15 +16,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LostWAL reports whether the open database's WAL or wal-index has become unusable. It is false if the database
-// file itself was emptied or has left its path, or if the database has no log.
+// LostWAL reports whether an open, replicated database has lost only its WAL or wal-index. If the main database
+// file was also removed, replaced or emptied, that needs a different recovery, and LostWAL returns false.
 func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
 
-// RestoreLostWAL recovers a database whose WAL is lost ([Database.LostWAL]) on a node that is the only voter.
-// It locks out the connections that use the old WAL, and restores that WAL's commits from the log. A file that
-// was overwritten meanwhile keeps its content instead. Finally it makes the database writable again, unless the
-// callback reports that the node may no longer write. The caller must have stopped capturing commits from the
-// WAL.
+// RestoreLostWAL recovers a database whose WAL was lost, on a node that is the cluster's only voter. The caller
+// must have stopped reading commits from the WAL.
+//
+// It locks out the connections that use the old WAL, and restores the lost commits from the transaction log. It
+// skips that restore if the main file has changed too, because an operator may have put a backup in place.
+// Finally it makes the database writable again, unless the callback reports that the node may no longer write.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
@@ -44,9 +45,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// Before it failed, repairSole may have rebuilt the table of page checksums from the file. Capture
-			// compares the file with that table to find unlogged changes, and would then find none. So reset
-			// the table.
+			// The primary finds unreplicated changes by comparing the database file with the stored page
+			// checksums. The failed repair may have recomputed those checksums from the file, which would hide
+			// every change. So discard the checksums.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -55,12 +56,12 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return errors.Join(err, unfenceErr)
 }
 
-// onlyWALChanged reports whether the main database file stayed untouched when its WAL was lost. It first waits
-// until the files stop changing. An operator who restores a backup also starts by removing the WAL, and the
-// node must not undo that restore by replaying its log.
+// onlyWALChanged reports whether the main database file stayed untouched when its WAL was lost. This
+// distinguishes an accidental loss, which the node should repair, from an operator who removes the WAL in order
+// to restore a backup. onlyWALChanged waits until the files stop changing before it decides.
 //
-// If the WAL was truncated, onlyWALChanged does not verify page checksums, because checkpoints may have copied
-// garbage into the file.
+// It normally also verifies the file's page checksums. It skips that step for a truncated WAL, because a
+// checkpoint may then have corrupted pages without any operator being involved.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -79,8 +80,9 @@ func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	return err == nil && len(wrong) == 0
 }
 
-// repairSole restores the open file to the state of the last logged commit. If the file matches no logged
-// state, applications may have committed to it since its WAL was lost, so it is quarantined first.
+// repairSole restores the database file to the newest commit in the transaction log. The cluster's only voter
+// uses it after losing its WAL. If the file matches no logged state, it may hold commits that the repair would
+// erase. repairSole then first saves a copy in the quarantine directory.
 func (d *Database) repairSole(ctx context.Context) error {
 	if err := d.fenceWithin(ctx, replacedFenceTimeout); err != nil {
 		return err
@@ -100,26 +102,28 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink wraps the receiver of captured transactions on a node that is the only voter. It checks the file's
-// integrity before it forwards changes that were found by comparing page checksums instead of by reading the
-// WAL. A program other than SQLite may have made such changes.
+// soleSink keeps a corrupt database from being logged and archived on the cluster's only voter. Having no other
+// node to fail over to, such a node accepts changes that appear in the database file without a trace in the
+// WAL. A program other than SQLite may have made them, so soleSink checks the file's integrity before it passes
+// them on.
 type soleSink struct {
 	capture.Sink
-	d    *Database
-	last walstream.Header // end of the log when capture resumed
+	d *Database
+	// last is the header of the newest record in the transaction log at the time this sink was created.
+	last walstream.Header
 }
 
-// malformedError reports that the database file is corrupt on a node that is the only voter. The type lets
-// [Database.Resume] strip the outer error that package capture adds. That outer text changes with every commit,
-// so the same problem would be logged again and again.
+// malformedError reports that the database file is corrupt on the cluster's only voter. Package capture wraps
+// this error in a message that includes the current position, so each retry could look like a new problem and
+// be logged again. The distinct type lets [Database.Resume] extract the unwrapped error.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink]. If the transaction was built by comparing page checksums instead of by
-// reading the WAL, Ship first checks the file's integrity. The error wraps [sqlitedb.ErrMalformed] if the file
-// is corrupt.
+// Ship implements [capture.Sink]. It forwards commits that were read from the WAL without checking them.
+// Changes that were found by scanning the database file may be corruption, so Ship checks the file's integrity
+// before forwarding those. The error wraps [sqlitedb.ErrMalformed] if the file is corrupt.
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)
@@ -145,7 +149,8 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// describe returns why a file with the given checksum may lack logged commits, or "" if there is no such evidence.
+// describe looks for signs that the database file has lost commits, given the file's current checksum. It
+// returns a phrase for a warning, such as "the file was replaced", or "" if it finds no such sign.
 func (s soleSink) describe(sum walstream.Checksum) string {
 	d, place := s.d, s.last.Place
 	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() {

@@ -17,28 +17,35 @@ import (
 // read-only replica (see [Database.Settle]).
 type settleRequest struct {
 	line state.Line
-	// alone reports whether no other reachable node has a replica. The field is nil unless this node is about
-	// to become primary, and its term starts at the end of its own log.
-	alone  func(context.Context) bool
-	limit  time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
-	waited bool          // Set once settle has waited for the files to stop changing, so that it waits only once.
+	// alone reports whether this node is the only reachable one with a replica. It is set only on a node that
+	// is about to become primary and needs no commits from other nodes. Otherwise it is nil.
+	alone func(context.Context) bool
+	limit time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
+	// waited is set after waiting for another program to finish writing the database file or its WAL. It
+	// prevents a second wait in the same attempt.
+	waited bool
 }
 
-// Settle turns the file into a consistent, read-only replica that matches the last commit in the log. It
-// removes log entries that are not on the given timeline (the cluster's history), after quarantining any data
-// that the cluster lacks. The repair result is true if the file still needs a page-level repair, from another
-// node or from the whole log. Settle returns [ErrAbsent] if there is no usable file.
+// Settle turns the database file into a consistent, read-only replica that matches the newest commit in the
+// transaction log. If a failover discarded some of this node's commits, Settle saves them in the quarantine
+// directory and removes them from the log.
+//
+// Settle returns true if it cannot finish the job, and the caller must repair the file page by page. It returns
+// [ErrAbsent] if there is no usable file.
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line})
 }
 
-// SettleCandidate is [Database.Settle] for a node that is about to become primary: it makes the file read-only
-// and reconciles it with the log. The limit argument is the timeout for an application's open write
-// transaction.
+// SettleCandidate is like [Database.Settle], but for a node that is about to become primary. It makes the
+// database file read-only and consistent with the transaction log. It waits at most the given limit for an
+// application's open write transaction.
 //
-// The callback reports whether no other reachable node has a replica. It must be nil unless the new term starts
-// at the end of this node's log. With a callback, commits in the file that follow the last logged commit are
-// kept instead of quarantined, and the new primary replicates them.
+// The file may have newer commits than the log. If the callback is nil, they are moved to the quarantine
+// directory. Otherwise they stay in the file, provided that they can be verified, and the new primary
+// replicates them. Pass a callback only if the node needs no commits from other nodes.
+//
+// The callback reports whether this node has the only reachable replica. In that case even unverified commits
+// may be kept, as a last resort.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
@@ -108,9 +115,9 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle records that the replica matches the last commit in the log. It does nothing if the file may
-// still hold application writes that the log lacks. Only a node that is about to become primary gets here with
-// such a file, and it replicates those writes later.
+// finishSettle records that the database file matches the newest commit in the transaction log. The exception
+// is a node that is about to become primary, whose file may have newer commits that it will replicate later.
+// For such a file, finishSettle does nothing.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -128,9 +135,11 @@ func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	return nil
 }
 
-// markDirty records that an application may have written to the replica. That is possible if the file was
-// replaced, or was made writable with "lsnode release" or by hand. A replaced file may have left its WAL
-// behind; markDirty then unlinks that WAL and closes the database.
+// markDirty records that the replica can no longer be trusted, because it was found writable or was replaced
+// with another file.
+//
+// If the file was replaced, the old file's WAL may still be there and would corrupt the new one. In that case
+// markDirty also deletes the WAL and closes the database.
 func (d *Database) markDirty(ctx context.Context) error {
 	stray, err := d.recordDirty(ctx)
 	if stray {
@@ -139,31 +148,35 @@ func (d *Database) markDirty(ctx context.Context) error {
 	return err
 }
 
-// noteOverwritten records, while the database is being closed, that another file was copied over the replica.
-// The next start then quarantines any data in it that the cluster lacks. Without this record, a checkpoint of
-// the replica's old WAL could make the file look like a damaged replica, which is simply repaired.
+// noteOverwritten records that another file was copied over the replica. It is called while the database is
+// being closed. At the next start, the record makes the node save the file's data in the quarantine directory
+// if the cluster lacks that data. Otherwise the node could mistake the file for a damaged replica and overwrite
+// it without saving anything.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
-	// Remove the replica's WAL if it is fully checkpointed. Otherwise SQLite would recover its frames at the
-	// next start, and they would hide the pages of the file that was copied over the replica.
+	// Another database was copied over the replica, but the replica's old WAL is still there. At the next
+	// start, SQLite would read pages from that WAL instead of from the new file. To prevent this, delete the
+	// WAL if it is fully checkpointed.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	// recordDirty can fail before it records the file as modified, if the file is incomplete or not a database.
-	// In that case, record the modification directly.
+	// Record that the file was modified. The normal way reads the file first, and can fail if the file is
+	// incomplete or not a database. In that case, just update this node's metadata without reading the file.
 	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
-	// Connections that still use the unlinked WAL could commit through it once the write lock is released.
+	// If the WAL was deleted, existing connections still have it open and could commit to it after this node
+	// releases the write lock. Invalidate the wal-index to lock them out.
 	if unlinked, _ := d.File.Replaced(); unlinked {
 		err = errors.Join(err, d.Replica.Revoke(ctx))
 	}
 	return err
 }
 
-// recordDirty records that an application may have written to the replica. If the database file was replaced
-// and the old file's WAL is still there, it unlinks that WAL and returns true. The caller must then reopen the
-// database.
+// recordDirty records that an application may have written to the replica.
+//
+// It also cleans up if the database file was replaced: a WAL left over from the old file would corrupt the new
+// one, so recordDirty deletes it. The result is then true, and the caller must reopen the database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
@@ -177,8 +190,9 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	}
 	if salt := sqlitefile.Salt(last.Place.Salt); salt != (sqlitefile.Salt{}) && header.Salt == salt &&
 		last.Place.Inode != d.File.Identity().Inode {
-		// The salt shows that the log's last commit came from this WAL, but the database file had another inode
-		// then. So the file was replaced, and the WAL is left over from the old file.
+		// The WAL's salt shows that this is the same WAL that the last replicated commit came from. But the
+		// database file's inode has changed since that commit. So the database file was replaced, and the WAL
+		// belongs to the old file.
 		stray = true
 	}
 	if !stray {
@@ -189,12 +203,13 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	return true, errors.Join(d.File.RemoveWAL(), d.Replica.Suspect())
 }
 
-// quarantineDiverged quarantines the database if it has commits that the cluster lacks, and marks it for
-// repair. It then removes the log's diverged tail: the logged commits that are not in the cluster's history.
+// quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
+// It saves a copy of the database in the quarantine directory, marks the file for repair, and removes those
+// commits from the transaction log.
 //
-// The file may lack those commits, so that the quarantined copy does not have them. If the log suffices to
-// rebuild the database with them, they stay in the log for now. Later steps rebuild that database and
-// quarantine it separately.
+// Some of the commits may be only in the log, and so be missing from the saved copy. If the log has enough data
+// to rebuild the database with them, quarantineDiverged leaves them in the log. Later steps rebuild the
+// database and save a second copy.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -214,8 +229,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// If none of the logged commits is in the cluster's history, there is no position to truncate the log to.
-	// The log is instead started afresh when the file is repaired.
+	// If a failover discarded commits at the end of the transaction log, cut the log back to the last surviving
+	// commit. If no commit survived, leave the log alone: repairing the file starts a new log.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
@@ -225,23 +240,26 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether the file can be assumed to contain every logged transaction, including those that a
-// failover dropped from the cluster's history.
+// hasTail reports whether the database file appears to contain the whole transaction log, including a tail of
+// commits that a failover discarded. If so, saving a copy of the file is enough to preserve those commits.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
 }
 
-// requireFullCheck records the log's last position as the replica's position, but marks the file's content as
-// unverified. That forces a later scan of the whole file.
+// requireFullCheck forces the next inspection of the replica to read the whole file. It records the newest
+// logged position for the replica, and flags that position as unverified.
 func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	d.Replica.Settle(s.last)
 	d.Replica.Distrust()
 	return d.Replica.Sync(ctx)
 }
 
-// markClean records that the file has no commits beyond those in the log, and stores its position. It may first
-// rescan the file; if the checksum then differs from the log's, it marks the file for repair instead.
+// markClean records that the database file has no commits that are missing from the transaction log, and which
+// position the file is at.
+//
+// If the file should match the newest commit but the stored page checksums do not confirm that, markClean
+// recomputes them. If they still do not match, it marks the file for repair instead.
 func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
 	if s.Content == reconcile.EarlierState {

@@ -13,8 +13,9 @@ import (
 // modified. The next start then quarantines any data in it that the cluster lacks. An error means that the file
 // at the path may be writable.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// Just close the database in two cases. Without a log, it is not replicated yet and may stay writable. If
-	// it is still writable this late in the shutdown, the attempt to make it read-only has already failed.
+	// Close the database without trying to make it read-only in two cases:
+	//   - It is not replicated yet, so it may stay writable.
+	//   - It is still writable because an earlier shutdown step already tried to block writes and failed.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}
@@ -38,8 +39,8 @@ func (d *Database) CloseFenced(ctx context.Context) error {
 	return nil
 }
 
-// fenceClosed makes the file at the database's path read-only. The database must be closed, and fenceClosed may
-// leave it open.
+// fenceClosed opens a closed database and makes its file read-only. The caller must close the database again
+// afterwards.
 func (d *Database) fenceClosed(ctx context.Context) error {
 	if d.emptied() {
 		return sqlitedb.ErrEmptied

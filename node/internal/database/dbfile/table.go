@@ -16,8 +16,9 @@ import (
 // TablePath returns the path of the checksum table.
 func (d *Database) TablePath() string { return filepath.Join(d.Dir, "pages") }
 
-// openTable opens the table of page checksums and updates it to the last logged commit. If the table is corrupt
-// or does not fit the log, openTable returns an empty table. That is rebuilt by scanning the file when needed.
+// openTable opens the table of page checksums and updates it to the newest commit in the transaction log. If
+// the table is corrupt or inconsistent with the log, openTable returns an empty table. The checksums are then
+// recomputed from the database file when they are needed.
 func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.Table, error) {
 	table, err := pagesum.Open(d.TablePath(), file.PageSize())
 	if errors.Is(err, pagesum.ErrPageSize) || errors.Is(err, pagesum.ErrCorrupt) || errors.Is(err, pagesum.ErrVersion) {

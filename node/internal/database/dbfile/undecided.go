@@ -8,15 +8,16 @@ type Undecided struct {
 	// Conflict is set if the hosts have different files for the database. The status then shows the database's
 	// state as "refused" instead of "fenced".
 	Conflict bool
-	// Blocking keeps the primary from reporting itself as writable until the cluster has chosen which host's
-	// file this database starts from.
+	// Blocking is set if the wait for this database's initial content should hold up the whole primary. The
+	// primary then does not report itself as writable until the content is chosen.
 	Blocking bool
 }
 
 // Error returns the reason.
 func (u *Undecided) Error() string { return u.Reason }
 
-// Undecided returns the error that the database last reported if it is an [Undecided], and nil otherwise.
+// Undecided returns the reason why the cluster has not yet chosen this database's initial content. It returns
+// nil if the database is not waiting for that choice.
 func (p *Progress) Undecided() *Undecided {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -68,8 +68,8 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		// Measure the free space even if there is no callback to report it to. Full falls back to the previous
-		// measurement when a disk is slow, so that measurement must be recent.
+		// Check whether a disk is full, even if nothing is listening for the result. When a later check is too
+		// slow, it returns the previous result, so that result must be kept recent.
 		full := d.Full()
 		if d.Announce != nil {
 			d.Announce(full)

@@ -84,7 +84,8 @@ func TestFull(t *testing.T) {
 		t.Skipf("mount a small file system: %v", err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	// The fake clock does not advance during system calls, so a slow disk cannot make Full time out.
+	// The disk space check has a timeout. Use a fake clock, which stands still during system calls, so that a
+	// slow test machine does not trigger the timeout.
 	synctest.Test(t, func(t *testing.T) {
 		responds := make(chan struct{}, 1)
 		d := New(func() []string { <-responds; return []string{"/", dir} })

@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// cgroup is a separate cgroup for the guard, so that killing, freezing or throttling the node's cgroup does
-// not affect it. Creating one usually requires root.
+// cgroup is a separate cgroup for the node's watchdog process. It lets the watchdog keep running if the node's
+// cgroup is killed, frozen or throttled. Creating a cgroup usually requires root.
 type cgroup struct {
 	dir string // empty if the cgroup could not be created
 	err error  // why the cgroup could not be created, or nil
 }
 
-// cgroupPrefix is the name prefix of guard cgroups.
+// cgroupPrefix starts the name of each cgroup that a node creates for its watchdog process.
 const cgroupPrefix = "lsnode-guard-"
 
-// newCgroup creates the guard's cgroup next to the node's, and removes empty ones left behind by killed
-// nodes.
+// newCgroup creates a cgroup for the node's watchdog process, next to the node's own cgroup. It also removes
+// unused watchdog cgroups, which remain when a node is killed.
 func newCgroup() *cgroup {
 	own, root, err := ownCgroup()
 	if err != nil {
@@ -83,7 +83,9 @@ func (g *cgroup) add(pid int) error {
 // remove deletes the cgroup if it is empty.
 func (g *cgroup) remove() {
 	if g.dir != "" {
-		_ = os.Remove(g.dir) // fails if the guard is still running; a later newCgroup cleans up
+		// Removal fails if the watchdog process is still running in the cgroup. The next node to start then
+		// cleans up.
+		_ = os.Remove(g.dir)
 	}
 }
 

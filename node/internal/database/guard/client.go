@@ -29,7 +29,8 @@ const (
 	maxRestartDelay = 5 * time.Second
 	// startTimeout limits how long [Client.Await] waits for the guard (the node's watchdog process) to start.
 	startTimeout = time.Second
-	// heartbeatTimeout is how long a guard may go without a heartbeat before it is replaced.
+	// heartbeatTimeout is how long the node's watchdog process may go without a heartbeat before the node
+	// replaces it.
 	heartbeatTimeout = 3 * time.Second
 	// exitTimeout is how long a clean shutdown waits for the guard to exit before killing it.
 	exitTimeout = 2 * time.Second
@@ -37,12 +38,14 @@ const (
 
 // Config configures a [Client].
 type Config struct {
-	Command []string       // the program and arguments that call [Watch]; required
+	// Command is the command line that starts the watchdog process. The program must call [Watch]. Required.
+	Command []string
 	Node    string         // the node's ID
 	DataDir string         // the node's data directory; required
 	Timing  cluster.Timing // the node's configured timing
-	Output  io.Writer      // receives the guard's standard error; discarded by default
-	Logger  *slog.Logger   // logs are discarded if nil
+	// Output receives the standard error of the watchdog process. If it is nil, the output is discarded.
+	Output io.Writer
+	Logger *slog.Logger // logs are discarded if nil
 }
 
 // Status describes the state of a node's guard, the watchdog process that makes the databases read-only if the
@@ -93,8 +96,9 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease tells the guard (watchdog) process the deadline until which the node may write in an epoch. It is like
-// [Client.LeaseTiming], but uses the timing from the [Config].
+// Lease tells the watchdog process the deadline until which the node may write in an epoch. The watchdog
+// assumes the lease duration and safety margin in [Config.Timing]. To pass other values, use
+// [Client.LeaseTiming].
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
@@ -133,8 +137,9 @@ func (c *Client) Locked(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed removes a database from the list that the guard (watchdog) process makes read-only if the node fails.
-// The node calls it when, for example, the read-only flag is on disk or the file is gone.
+// Closed tells the watchdog process that a database is no longer writable, so the watchdog need not make it
+// read-only if the node fails. The node calls it after making the file read-only itself, for example, or when
+// the file is gone.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
@@ -186,7 +191,9 @@ func (c *Client) wakeLocked() {
 	}
 	_ = conn.Write(func(fd uintptr) bool {
 		_, _ = unix.Write(int(fd), []byte{0})
-		return true // do not wait for the pipe to become writable
+		// Return true even if the pipe was full. Returning false would make conn.Write block until the pipe has
+		// room.
+		return true
 	})
 }
 
@@ -208,9 +215,10 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
-// Worker sets the process group that runs client SQL, or 0 for none. The guard (watchdog) process kills that
-// group before it takes the databases' write locks, because a client's open transaction would block it. Those
-// processes must therefore tolerate being killed at any time.
+// Worker tells the watchdog process which process group runs client SQL. Pass 0 if there is none.
+//
+// A client's open transaction would keep the watchdog from taking a database's write lock, so the watchdog
+// kills the group first. The group must therefore tolerate being killed at any time.
 func (c *Client) Worker(pgid int) {
 	if c != nil {
 		c.page.setWorker(pgid)
@@ -235,7 +243,8 @@ func (c *Client) Status() Status {
 	return s
 }
 
-// processStatus returns the guard's status without the Late field, which would require reading a file.
+// processStatus returns the status of the watchdog process, using only data in memory. It omits the statistics
+// on missed deadlines, which are stored in a file.
 func (c *Client) processStatus() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -244,7 +253,8 @@ func (c *Client) processStatus() Status {
 	return s
 }
 
-// Await blocks until a guard is alive, a guard has failed, startTimeout has passed or ctx is done.
+// Await waits for the node's watchdog process to start. It returns early if the watchdog fails or ctx is done,
+// and waits at most startTimeout.
 func (c *Client) Await(ctx context.Context) {
 	if c == nil {
 		return
@@ -262,9 +272,10 @@ func (c *Client) Await(ctx context.Context) {
 	}
 }
 
-// Run starts the guard (watchdog) process and restarts it whenever it dies, until ctx is done. Run then stops
-// the guard, unless databases are still writable and the guard has to make them read-only. The only voter of a
-// cluster leaves its databases writable, so its guard is always stopped. Run always returns nil.
+// Run starts the watchdog process and restarts it whenever it dies, until ctx is done. It always returns nil.
+//
+// On return, Run normally stops the watchdog. If databases are still writable under a lease that will expire,
+// it leaves the watchdog running to make them read-only.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()
@@ -342,7 +353,9 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	cmd.Stderr = c.config.Output
 	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // The guard receives these as fdPage, fdNode and fdAlarm.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	c.page.setBeat(0) // Clear the previous guard's heartbeat, so that the new guard does not count as alive too early.
+	// Clear the heartbeat of any previous watchdog process, so that the new one does not count as alive before
+	// it has started.
+	c.page.setBeat(0)
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
 	}
@@ -362,11 +375,13 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 		c.page.put(c.slot)
 	}
 	c.mu.Unlock()
-	_ = alarm.Close() // wakes the guard
+	// The watchdog process polls the other end of this pipe, so closing the pipe wakes it.
+	_ = alarm.Close()
 	if open {
 		c.config.Logger.Warn("not all databases are fenced; the guard keeps running until they are",
 			"pid", cmd.Process.Pid)
-		return // The guard outlives this process, and its new parent will reap it.
+		// Leave the watchdog process running. After this process exits, the watchdog's new parent will reap it.
+		return
 	}
 	select {
 	case <-ended:

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// The guard (a node's watchdog process) selects each database to be made read-only once per epoch, even as the
-// node's list of writable databases grows. In the next epoch it selects the database again.
+// The watchdog process does not try to make the same database read-only twice in one epoch. When the node's
+// list of writable databases grows, only the new ones are processed. In a new epoch, all listed databases are
+// processed again.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
 	publish := func(epoch uint64, names ...string) (left []string) {
@@ -42,9 +43,9 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// The guard (a node's watchdog process) must not miss a database that becomes writable just as the epoch ends.
-// Here the node registers a database after the guard has read the list, but before the guard marks the epoch as
-// over.
+// The watchdog process must not miss a database that becomes writable just as the lease ends. In this test, the
+// watchdog first sees only database "a" as writable. The node then adds "b", just before the watchdog forbids
+// further writes in the epoch. The watchdog must pick up both.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -12,25 +12,28 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// outcome is the result of fencing one database or several. The outcome for several databases is the
-// highest of their individual outcomes.
+// outcome is the result of trying to make one or more databases read-only. Results for several databases are
+// combined by taking the numerically largest constant, so the order of the constants matters.
 type outcome int
 
 const (
 	// fencedAll means that this watchdog process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
-	// fencedByNode means that the node made at least one of the databases read-only itself. The node then also
-	// notifies the voters.
+	// fencedByNode means that the node made at least one database read-only before its watchdog process could.
+	// The watchdog then leaves it to the node to tell the voters that writes have stopped.
 	fencedByNode
-	unfenceable // the path is not a regular file: SQLite cannot write to it either
-	superseded  // the node has restarted and fences the databases itself
+	// unfenceable means that a database could not be made read-only because its path is not a regular file.
+	unfenceable
+	// superseded means that the watchdog process stopped early because the node has restarted. The new node
+	// process makes the databases read-only.
+	superseded
 )
 
 const (
-	// superviseInterval is how often the guard (watchdog) process checks on the node while it makes the
-	// databases read-only. The node may have restarted, made a database read-only itself, or hung while holding
-	// a write lock.
+	// superviseInterval is how often the watchdog process checks the node's state during an attempt to make the
+	// databases read-only. The checks let the watchdog stop if the node has taken over, or kill a hung node
+	// that holds a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
@@ -47,8 +50,8 @@ type fenceRound struct {
 	v     view
 	began time.Duration
 	jobs  []*job
-	// Semaphores that limit how many databases are opened at once, and how many read-only flags are written at
-	// once.
+	// These semaphores limit concurrency: opening for opening databases, and marking for writing the read-only
+	// flag to database headers.
 	opening, marking chan struct{}
 }
 
@@ -199,9 +202,12 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise checks on the node while the databases are being made read-only, and reports whether the node has
-// restarted. It cancels the work on databases that the node has made read-only itself. It kills a hung node
-// that holds a write lock, unless the node has reported holding that lock on purpose ([Client.Locked]).
+// supervise reacts to changes in the node's state while the watchdog process is making the databases read-only.
+// It is called periodically, and handles three cases:
+//   - The node has restarted. supervise returns true, so that the caller stops.
+//   - The node has made a database read-only itself. supervise cancels the work on that database.
+//   - The node is hung and holds a write lock. supervise kills it, unless the node has declared with
+//     [Client.Locked] that it holds the lock on purpose.
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -238,8 +244,8 @@ func (w *fenceRound) supervise() (superseded bool) {
 	return false
 }
 
-// close closes the files of the databases that w has handled. If a database becomes writable again later, this
-// process reopens it.
+// close closes the database files that the watchdog process opened in order to make them read-only. If a
+// database becomes writable again later, the watchdog reopens it.
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {
@@ -259,8 +265,9 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	return at, waited
 }
 
-// nodeHung reports whether the node cannot be expected to make its databases read-only itself: it is suspended,
-// or is overdue by at least killTimeout.
+// nodeHung reports whether the watchdog process should stop waiting for the node to make its databases
+// read-only. That is the case if the node is suspended. It is also the case once killTimeout has passed since
+// both the lease deadline and the start of the watchdog's own attempt.
 func (w *fenceRound) nodeHung(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

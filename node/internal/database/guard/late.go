@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile is the file in the data directory that records how often the guard (watchdog) process blocked
-// writers only after the lease had expired. The guard writes it, and the node reads it for its status, also
-// after a restart. See [Late].
+// lateFile names a file in the data directory that counts how often the watchdog process failed to block
+// writers before the lease expired. The watchdog writes the file, and the node reads it for its status. See
+// [Late].
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
@@ -44,8 +44,9 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate durably records that the guard blocked writers too late, and by how much. If the file is
-// unreadable, the count restarts from zero.
+// addLate durably records that the watchdog process failed to block writers before the lease expired, and by
+// how long it missed. It updates a file of statistics on such incidents. If that file is unreadable, the
+// statistics start over.
 func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}

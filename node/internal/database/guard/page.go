@@ -14,19 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Layout of the memory page that the node shares with its guard (watchdog) process, in 8-byte words of native
-// byte order:
+// The node and its watchdog process communicate through a shared in-memory file. The first 4096 bytes hold
+// 8-byte words in native byte order, at these indexes:
 //
-//	 0  magic
-//	 1  version
-//	 2  update counter: slot counter%2 is current
-//	 8  slot 0: the fields of the slot struct, in order
-//	18  slot 1
-//	28  written by the guard: the last epoch in which it made databases read-only
-//	29  written by the guard: its heartbeat
-//	30  written by the node: the process group that runs client SQL, or 0
+//	 0  magic number
+//	 1  layout version
+//	 2  update counter: even if copy 0 is current, odd if copy 1 is
+//	 8  copy 0 of the node's state, such as its epoch and lease deadline
+//	18  copy 1 of the node's state
+//	28  the last epoch in which the watchdog made databases read-only
+//	29  the watchdog's heartbeat
+//	30  the process group that runs client SQL, or 0
 //
-// The JSON table of databases follows the page in the same file. It is written to two regions in turn.
+// Each copy stores the fields of [slot] in order. The watchdog writes words 28 and 29, and the node writes the
+// others.
+//
+// The rest of the file holds the list of writable databases as JSON, also in two copies. The node always
+// updates the copy that is not current, so that the watchdog can read a complete one.
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD" in little-endian ASCII
 	pageVersion = 3
@@ -52,20 +56,23 @@ var errPage = errors.New("unrecognized shared memory format")
 
 // slot holds the values in shared memory that change often, such as the lease deadline.
 type slot struct {
-	epoch    uint64
-	deadline time.Duration // end of the lease on CLOCK_BOOTTIME; forever for a sole voter
-	leaving  bool          // the node is shutting down cleanly, so the guard can exit
-	group    int           // process group to kill when the node dies, or 0
-	offset   int64         // offset of the JSON table of databases in the shared file
+	epoch uint64
+	// deadline is when the node's lease ends, on CLOCK_BOOTTIME. The only voter of a cluster has no deadline,
+	// and stores the constant [forever].
+	deadline time.Duration
+	leaving  bool  // the node is shutting down cleanly, so the guard can exit
+	group    int   // process group to kill when the node dies, or 0
+	offset   int64 // offset of the JSON table of databases in the shared file
 	length   int
 	sum      uint32
 	number   uint64 // incremented each time the table of databases is written
-	// The lease duration and safety margin from which the lease deadline was computed. If lease is zero, the
-	// node's configured values apply instead, which are stored with the table of databases.
+	// These are the duration and the safety margin of the current lease. If the duration is zero, the watchdog
+	// process uses the node's configured values instead.
 	lease, margin time.Duration
 }
 
-// page is the memory shared by the node and the guard. Its words are accessed atomically.
+// page is the memory that the node shares with its watchdog process. It is accessed atomically, in 64-bit
+// words.
 type page struct {
 	file  *os.File
 	data  []byte
@@ -152,7 +159,8 @@ func (p *page) put(s slot) {
 	p.store(wordTurn, turn)
 }
 
-// get returns a consistent copy of the current slot.
+// get returns a consistent copy of the lease deadline, epoch and other values that the node last published in
+// shared memory.
 func (p *page) get() slot {
 	for {
 		turn := p.load(wordTurn)
@@ -162,8 +170,9 @@ func (p *page) get() slot {
 			offset: int64(p.load(at + 4)), length: int(p.load(at + 5)), sum: uint32(p.load(at + 6)), number: p.load(at + 7),
 			lease: time.Duration(p.load(at + 8)), margin: time.Duration(p.load(at + 9)),
 		}
-		// The node writes only to the inactive one of the two slots, and then increments the turn counter. So
-		// if the counter is unchanged, the values just read are consistent.
+		// Shared memory holds two copies of these values. The node updates the inactive copy, and then
+		// increments a counter to make that copy current. If the counter has not changed during this read, the
+		// values are consistent.
 		if p.load(wordTurn) == turn {
 			return s
 		}
@@ -180,7 +189,7 @@ func (p *page) setFenced(epoch uint64) {
 	}
 }
 
-// beat returns the time of the guard's last heartbeat, on CLOCK_BOOTTIME.
+// beat returns the time of the watchdog process's last heartbeat, on CLOCK_BOOTTIME.
 func (p *page) beat() time.Duration      { return time.Duration(p.load(wordBeat)) }
 func (p *page) setBeat(at time.Duration) { p.store(wordBeat, uint64(at)) }
 
@@ -209,8 +218,8 @@ type view struct {
 	table table
 }
 
-// newView combines the node's lease state with its table of databases. The table holds the configured lease
-// timing, which the timing in s overrides if it is set.
+// newView combines the node's lease state and its list of writable databases into one value. If the lease has
+// its own duration and safety margin, they replace the configured defaults.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -239,16 +248,18 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// Reading the table of databases failed. If the node has updated the shared memory meanwhile, it may
-		// have overwritten the table during the read, so retry. Otherwise return the error.
+		// The list of databases could not be read. The node, which is another process, may have been rewriting
+		// the list at that moment. Retry if the node has published an update since the read began, and
+		// otherwise return the error.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
 	}
 }
 
-// tableWriter writes the table of databases to the shared file. It alternates between two regions, so that
-// the current table stays intact during a write.
+// tableWriter writes the list of writable databases to an in-memory file that the node shares with its watchdog
+// process. It alternates between two regions of the file, so that the watchdog can read the previous list
+// during a write.
 type tableWriter struct {
 	regions [2]struct{ offset, size int64 }
 	end     int64 // end of the allocated regions
@@ -276,8 +287,8 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	// Make the region just written the current one only now. After a failed write, a retry must use the same
-	// region, because the other one holds the last valid table of databases.
+	// Switch regions only after the write has succeeded. A retry after a failure must reuse the same region,
+	// because the other region holds the last valid list of databases.
 	t.turn = turn
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number

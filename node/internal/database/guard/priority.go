@@ -106,8 +106,8 @@ func everyThread(do func(tid int) error) error {
 			if err := do(tid); err != nil && !errors.Is(err, unix.ESRCH) {
 				return err
 			}
-			// List the threads again. This thread may have created a new thread before the callback changed its
-			// priority.
+			// A thread that was just visited may have started another thread after the list was read. List the
+			// threads again until no new ones appear.
 			seen[tid], again = true, true
 		}
 	}

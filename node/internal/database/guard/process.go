@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// process is the guard's handle on the node's process.
+// process identifies the node's process, so that the watchdog process can monitor and kill it.
 type process struct {
 	pid   int
 	pidfd int // Signals go through this descriptor, so they cannot hit a process that has reused the PID.

@@ -20,9 +20,12 @@ const (
 	replaceTimeout = 3 * time.Second
 )
 
-// target is a writable database that the guard process keeps open, so that it can quickly fence it (make it
-// read-only). The guard's main goroutine owns the target, except during fencing, when each target has its own
-// goroutine. Background operations use the target's files one at a time.
+// target is a writable database that the watchdog process keeps open, so that it can make the database
+// read-only quickly.
+//
+// A target is not safe for concurrent use. It belongs to the watchdog's main goroutine, which hands it to a
+// dedicated goroutine when it must be made read-only. Slow steps, such as opening the files, run in the
+// background, at most one at a time.
 type target struct {
 	Database
 	fence *apply.EmergencyFence
@@ -51,14 +54,18 @@ type asyncOp struct {
 	done chan struct{} // closed when the operation has finished
 	// at is the completion time on CLOCK_BOOTTIME. It and the err field are valid once the done channel is
 	// closed.
-	at   time.Duration
-	err  error
-	hold bool // true if the operation takes the write lock, false if it opens the files
+	at  time.Duration
+	err error
+	// hold is true if the goroutine is acquiring the database's write lock, and false if it is opening the
+	// database.
+	hold bool
 }
 
-// newTarget starts watching a writable database and opens its files in the background. If this process still
-// has the same file open from an earlier watch, the channel in the second argument delays opening until that
-// file is closed. The delay is needed because SQLite's locks do not allow two owners in one process.
+// newTarget starts watching a writable database. It opens the database in the background, once the first
+// channel is closed.
+//
+// The caller uses that channel to wait until this process has closed any earlier handle on the same file. Two
+// handles in one process would interfere with each other's SQLite locks.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
@@ -146,7 +153,9 @@ func (t *target) release() error {
 	t.wantedAt = 0
 	if t.op != nil && t.op.hold {
 		t.op.stop()
-		<-t.op.done // This is brief, because a signal interrupts the wait for the lock.
+		// Wait for the canceled goroutine to exit. This is quick, because cancellation interrupts its blocking
+		// request for the database's write lock.
+		<-t.op.done
 	}
 	if !t.idle() || t.heldAt == 0 {
 		return nil
@@ -165,8 +174,8 @@ func (t *target) retryOpen(now time.Duration) {
 	}
 }
 
-// checkReplaced checks whether another program has replaced or removed the open database file. If so, it marks
-// the database for reopening once that program has finished.
+// checkReplaced checks whether another program has replaced or removed the open database file. If so, it
+// arranges for the database to be reopened after the files at the path stop changing.
 func (t *target) checkReplaced() {
 	if t.idle() && t.opened && t.heldAt == 0 && t.fence.Stale() {
 		t.opened, t.placing = false, sqlitedb.NewPlacing(replaceTimeout, t.Path, t.Path+"-wal")

@@ -25,15 +25,16 @@ const (
 	fdAlarm = 5 // a pipe that the node writes to or closes to wake the guard
 )
 
-// ErrNotStarted is wrapped by [Watch] if the process was not started by a node as its guard.
+// ErrNotStarted means that the watchdog process was started by hand instead of by a node. [Watch] returns an
+// error that wraps it.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
 // lingerTime limits how long the guard process waits for its dead node to restart. Meanwhile it keeps open the
 // databases that it made read-only, so that SQLite does not delete their WALs.
 const lingerTime = time.Minute
 
-// wakeDelay is the longest that the guard process pauses after the node wakes it. The pause lets it handle a
-// burst of wake-ups together.
+// wakeDelay is the longest time that the watchdog process waits before it reacts to a change notification from
+// the node. The delay lets it handle a burst of notifications together.
 const wakeDelay = 20 * time.Millisecond
 
 // notifyTimeout limits the time spent telling the voters that the databases are read-only.
@@ -45,7 +46,9 @@ type guard struct {
 	node    process
 	alarm   int // read end of the wake-up pipe; -1 after EOF or an error
 	dataDir string
-	table   table              // the table of databases last read from shared memory
+	// table is the most recent copy of the node's list of writable databases. It is the fallback if reading the
+	// list from shared memory fails.
+	table   table
 	targets map[string]*target // writable databases, by name
 	// closing has a channel for each database path that is no longer watched. The channel is closed once this
 	// process has closed that database's files.
@@ -54,15 +57,17 @@ type guard struct {
 	// restorePriority undoes the real-time priority that all threads get while writers are blocked. It is nil
 	// if the threads are not boosted.
 	restorePriority func()
-	targetsKey      targetsKey // The inputs from which the targets map was last built. The map is rebuilt when they change.
+	// targetsKey summarizes the node's state at the last update of the set of watched databases. The set is
+	// updated again only when this summary changes.
+	targetsKey targetsKey
 	// handled holds the databases that this process has already tried to make read-only, for the latest epoch
 	// in which it tried.
 	handled handledSet
 	lease   lastLease
 	// notifications tracks the goroutines that tell the voters that the databases are read-only.
 	notifications sync.WaitGroup
-	// linger holds the groups of databases that this process made read-only for a node that has died. Their
-	// files stay open until the node restarts or lingerTime passes.
+	// linger holds the databases that this process made read-only after the node died. They stay open for a
+	// while, so that SQLite does not delete their WALs before the restarted node can read them.
 	linger []*fenceRound
 	// runID identifies the run of the node that started this process. A different ID means that the node has
 	// restarted.
@@ -131,7 +136,8 @@ func (g *guard) watch() error {
 		dead := g.node.dead()
 		v, err := g.page.read()
 		if err != nil {
-			v.table = g.table // Use the last list of databases that could be read.
+			// The node's state is unreadable, so keep using the previous list of databases.
+			v.table = g.table
 			if text := err.Error(); text != warned {
 				warned = text
 				g.log.Error("guard cannot read its node's state", "error", err)
@@ -197,18 +203,19 @@ func (g *guard) held() bool {
 	return len(g.targets) > 0
 }
 
-// targetsKey holds the values that determine which databases the guard keeps open. When it changes,
-// guard.targets is updated.
+// targetsKey summarizes the state that determines which databases the watchdog process keeps open. Comparing
+// two keys is a cheap way to tell whether that set of databases needs updating.
 type targetsKey struct {
-	// table is the sequence number of the node's list of writable databases and voters.
+	// table identifies a version of the node's list of writable databases. It increases whenever the node
+	// rewrites the list.
 	table      uint64
 	needsGuard bool
 	// handledEpoch is the last epoch in which this process tried to make databases read-only.
 	handledEpoch uint64
 }
 
-// maintainTargets keeps open the databases that may have to be made read-only, so that doing so is quick. It
-// closes the other watched databases.
+// maintainTargets keeps the node's writable databases open in the watchdog process, so that the watchdog can
+// make them read-only quickly if the lease ends. It closes databases that no longer need watching.
 func (g *guard) maintainTargets(now time.Duration, v view) {
 	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
@@ -223,8 +230,9 @@ func (g *guard) maintainTargets(now time.Duration, v view) {
 	}
 }
 
-// syncTargets starts opening the databases in v that may have to be made read-only, and closes the other
-// watched databases.
+// syncTargets updates the set of watched databases to match the node's list of writable ones. It starts opening
+// new databases, so that they can later be made read-only without delay. It closes those that no longer need
+// watching.
 func (g *guard) syncTargets(v view) {
 	for path, closed := range g.closing {
 		select {
@@ -257,8 +265,9 @@ func (g *guard) syncTargets(v view) {
 	}
 }
 
-// release releases the write locks once writers no longer need to be blocked, typically because the node has
-// renewed its lease. It also ends the threads' priority boost.
+// release lets applications write again by releasing the databases' write locks, typically because the node has
+// renewed its lease. It also undoes the real-time priority that this process's threads were given for blocking
+// writers.
 func (g *guard) release() {
 	defer g.unboost()
 	for _, t := range g.targets {
@@ -268,8 +277,9 @@ func (g *guard) release() {
 	}
 }
 
-// unhandled returns the databases in v that this process has not yet tried to make read-only in v's epoch. The
-// others need no second attempt, because the node cannot make them writable again in the same epoch.
+// unhandled returns the node's writable databases, except those that the watchdog process has already tried to
+// make read-only in the current epoch. Those need no second attempt, because the node cannot make them writable
+// again in the same epoch.
 func (g *guard) unhandled(v view) []Database {
 	if v.epoch != g.handled.epoch {
 		return v.table.Databases
@@ -277,9 +287,11 @@ func (g *guard) unhandled(v view) []Database {
 	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.handled.names[db.Name] })
 }
 
-// awaitRestart waits until the dead node restarts or lingerTime passes, and then closes the databases that this
-// process made read-only. Keeping them open stops SQLite from deleting a WAL when the last application
-// disconnects. The restarted node needs that WAL to count the commits that were never replicated.
+// awaitRestart keeps the databases open in the watchdog process after the node has died. It closes them when
+// the node restarts or lingerTime passes.
+//
+// Otherwise SQLite would delete each WAL when the last application disconnects. The restarted node needs the
+// WAL to tell the operator how many commits were never replicated.
 func (g *guard) awaitRestart() {
 	for end := bootTime() + lingerTime; len(g.linger) > 0 && bootTime() < end && g.currentRunID() == g.runID; {
 		time.Sleep(pollInterval)
@@ -298,7 +310,8 @@ func (g *guard) sleep(wait time.Duration) {
 	if fds[1].Revents == 0 {
 		return
 	}
-	// Batch the wake-ups: a node that registers a thousand databases sends one for each.
+	// The node writes a byte to a pipe whenever its list of databases changes, which can happen a thousand
+	// times in a row. Pause briefly, so that a single read handles many of these notifications.
 	ts = unix.NsecToTimespec(int64(min(wakeDelay, wait)))
 	_, _ = unix.Ppoll(fds[:1], &ts, nil)
 	var calls [1024]byte
@@ -307,7 +320,8 @@ func (g *guard) sleep(wait time.Duration) {
 	}
 }
 
-// unboost returns the guard's other threads to normal priority, if boostThreads has raised it.
+// unboost undoes the real-time priority that the watchdog process gives its threads while it blocks writers.
+// The thread that runs the main loop keeps its priority.
 func (g *guard) unboost() {
 	if g.restorePriority != nil {
 		g.restorePriority()
@@ -315,12 +329,13 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal records in shared memory that v's epoch is fenced. From then on, the node makes no database writable in
-// that epoch, even if it considers its lease valid.
+// seal forbids the node to make any more databases writable in the given epoch, even if the node considers its
+// lease valid. It does so by writing the epoch to shared memory.
 //
-// seal then rereads the shared memory, and returns a view that includes any databases that the node has listed
-// meanwhile. The node first lists a database, then checks the fenced epoch, and only then allows writes. So
-// either the node sees the fenced epoch, or seal sees the database.
+// The node may be making a database writable at that very moment. So seal then rereads the node's list of
+// writable databases, and returns the updated state. This closes the race, because the node adds a database to
+// the list before it checks whether the epoch is forbidden. Either the node sees the ban, or seal sees the
+// database.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -333,13 +348,17 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// fenceAll makes all watched databases read-only, and then tells the voters, so that they can elect a new
-// primary early. It does not tell them if it failed for a database, or if the node took over any of the work.
+// fenceAll makes all watched databases read-only. It then tells the voters, so that they can elect a new
+// primary without waiting for the lease to expire.
+//
+// It notifies the voters only if it handled every database itself. If the node has restarted or has made a
+// database read-only first, notifying them is left to the node.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
 	for _, t := range g.targets {
-		// Take the write locks that are free now, before doing anything that may block.
+		// Block writers as early as possible: take each database's write lock now if it is free, before the
+		// slower steps below.
 		t.hold()
 	}
 	if g.restorePriority == nil {
@@ -360,7 +379,8 @@ func (g *guard) fenceAll(v view) {
 		g.log.Warn("guard fenced the databases", "reason", reason(dead), "epoch", v.epoch,
 			"databases", len(v.table.Databases), "took", time.Since(began).Round(time.Microsecond), "before_lease_end",
 			g.lease.remaining(v.epoch, closed).Round(time.Microsecond))
-		// Notify in the background, so that unreachable voters do not stall the guard.
+		// Tell the voters that this node's databases are read-only. Do so in the background, so that an
+		// unreachable voter does not stall the watchdog process.
 		g.notifications.Go(func() { g.report(v, began) })
 		g.recordIfLate(v, g.lease.remaining(v.epoch, closed), waited)
 	case fencedByNode:
@@ -372,11 +392,12 @@ func (g *guard) fenceAll(v view) {
 	}
 }
 
-// recordIfLate checks whether writers were blocked so late that another node may already have been writable. If
-// so, it logs that and records it on disk.
+// recordIfLate logs an error and updates the statistics on disk if the watchdog process blocked writers too
+// late. Too late means past the lease deadline by more than the safety margin, when a new primary may already
+// have been accepting writes.
 //
-// The first duration is how much of the lease remained when writers were blocked. It is negative after the
-// deadline. The second duration, which is only logged, is the time spent waiting for the write lock.
+// The caller passes the lease time that remained when writers were blocked, which is negative after the
+// deadline. The time spent waiting for write locks is only logged.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
@@ -398,7 +419,8 @@ func reason(dead bool) string {
 	return "the lease has expired"
 }
 
-// report tells the voters that the databases are read-only, and logs the result.
+// report tells the cluster's other voters that this node's databases are now read-only, so that they can elect
+// a new primary without waiting for the lease to expire. It logs the result.
 func (g *guard) report(v view, began time.Time) {
 	heard, err := g.notifyVoters(v)
 	g.log.Info("guard notified the voters", "epoch", v.epoch, "heard", heard, "of", len(v.table.Voters),
