@@ -23,7 +23,7 @@ type Database struct {
 	ApplyDelay     Histogram // Seconds from receiving a transaction over NATS until readers can see it.
 	// SyncTime is the duration, in seconds, of each successful request to make commits durable on a quorum.
 	SyncTime Histogram
-	// SyncErrors counts the waits for commits to become durable on a quorum that failed or timed out.
+	// SyncErrors counts failed attempts, including timeouts, to make commits durable on a quorum.
 	SyncErrors         Counter
 	Fences             Counter // Times the database was fenced (closed to writers).
 	Gaps               Counter // Times this replica missed transactions on NATS and had to fetch them.
@@ -45,8 +45,10 @@ type Database struct {
 	Checkpoints        Counter // Background WAL checkpoints run by this node.
 	CheckpointTime     Counter // Seconds spent in background WAL checkpoints run by this node.
 	HoldTime           Counter // seconds that writers were blocked so that the WAL could restart
-	PauseTime          Counter // seconds that a replica paused replication so that the WAL could restart
-	Restarts           Counter // Times the WAL restarted, that is, was reused from its beginning.
+	// PauseTime is the number of seconds for which a replica stopped applying commits in order to restart its
+	// WAL. SQLite can restart a WAL only after a checkpoint has caught up with all commits.
+	PauseTime Counter
+	Restarts  Counter // Times the WAL restarted, that is, was reused from its beginning.
 	// ForcedRestarts counts the times that writers were blocked so that the WAL could restart, whether or not
 	// it then restarted.
 	ForcedRestarts    Counter

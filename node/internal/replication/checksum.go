@@ -18,7 +18,9 @@ type lookupChecksumRequest struct {
 }
 
 type lookupChecksumResponse struct {
-	At walstream.Position `json:"at"` // zero if the checksum is not in the log
+	// At is the last position in the node's transaction log at which the database had the requested checksum,
+	// or zero if there is none.
+	At walstream.Position `json:"at"`
 }
 
 // HandleLookupChecksum serves [MethodLookupChecksum].
@@ -27,8 +29,9 @@ func (r *Follower) HandleLookupChecksum(_ context.Context, _ string, body []byte
 	if err := rpc.Decode(body, &request); err != nil {
 		return nil, err
 	}
-	// This node has no transaction log of the database yet. Return an error, because "not found" could make the
-	// requesting node move aside a file that is identical to the primary's.
+	// The requesting node wants to know whether its file matches some version of the database, and renames the
+	// file if not. Without a transaction log, this node cannot tell. Return an error, because "no match" could
+	// make that node discard a good file.
 	if r.Shared.TXLog.Last(request.Database).IsZero() {
 		return nil, fmt.Errorf("look up a checksum of %s: this node has not received the database yet", request.Database)
 	}

@@ -25,12 +25,12 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is how often the primary makes new commits durable on a quorum while it streams their
-	// TXIDs. Each time, the other voters must fsync.
+	// committedInterval is how often the primary makes new commits durable on a quorum while any node is
+	// watching for durable commits. Each time, other voters must fsync.
 	committedInterval = 40 * time.Millisecond
-	// committedIntervalSole is how often a primary that is the only voter makes new commits durable while it
-	// streams their TXIDs. It is longer than committedInterval because each time the primary also fsyncs the
-	// application's database files.
+	// committedIntervalSole is how often a cluster's only voter flushes new commits to disk while any node is
+	// watching for durable commits. Such a flush is costly, because it includes the application's database
+	// files. The interval is therefore longer than in larger clusters.
 	committedIntervalSole = 100 * time.Millisecond
 	// committedCallTimeout limits how long the primary streams TXIDs in response to one [MethodCommitted]
 	// request.
@@ -92,12 +92,11 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 	}
 }
 
-// WatchCommitted tracks the database's highest TXID that is durable on a quorum, and records it in the
-// database's Progress, until ctx is done. A follower gets that TXID from the primary.
+// WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum, until
+// ctx is done. A follower gets that TXID from the primary.
 //
-// On the primary, WatchCommitted itself makes new commits durable on a quorum. If there are live followers, it
-// does so only while the hasReaders callback reports that a client is reading the database's log of row
-// changes.
+// On the primary, WatchCommitted itself makes new commits durable. That costs fsyncs on the followers. So if
+// any follower is up, it does the work only while hasReaders reports that a client is reading row changes.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -111,8 +110,8 @@ func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders fun
 	}
 }
 
-// errNothingToWatch makes WatchCommitted retry later. It has three causes: there is no primary, the database is
-// unknown, or this node is a primary with live followers and no client reads its log of row changes.
+// errNothingToWatch makes WatchCommitted retry later. It is returned if there is no primary or the database is
+// unknown. A primary with live followers also returns it while no client is reading the database's row changes.
 var errNothingToWatch = errors.New("there is no primary, or no database yet")
 
 func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders func() bool) error {

@@ -79,8 +79,8 @@ func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (an
 }
 
 // awaitCanFailOver waits up to drillReadyTimeout until the other voters could elect a primary without this
-// node. One check is not enough: under a steady stream of sync requests, each follower is slightly behind most
-// of the time.
+// node. That requires enough followers to be caught up. While clients keep syncing new commits, followers are
+// slightly behind most of the time, so a single check would often fail.
 func (d *Driller) awaitCanFailOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drillReadyTimeout)
 	defer cancel()

@@ -34,9 +34,9 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// Assume that a node with a transaction log of this database also has the file. That node started
-		// replicating the file as primary, but crashed or lost its lease before it added the database to the
-		// cluster state.
+		// A node also counts as having the file if it has a transaction log for the database. That happens if
+		// it began to replicate the file as primary, but lost that role before it could register the database
+		// with the cluster.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -56,14 +56,15 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder tries to hand the primary role to the node that has the file of a new database. The holder
-// argument is that node's ID. Only a primary can start replicating a file. HandOverToHolder always returns an
-// error, because this node cannot proceed with the database.
+// HandOverToHolder tries to make another node primary because that node has the file for a new database. Only a
+// primary can start replicating a file. The node is given by its ID.
 //
-// It keeps the primary role in two cases:
-//   - This node is about to start replicating a file of its own.
-//   - This node is the only voter and already serves databases. The chosen argument overrides this case; it
-//     means that the operator selected the other node.
+// The result is always an error that explains the situation, because this node cannot serve the database either
+// way.
+//
+// This node stays primary if it is about to start replicating a file of its own. It also stays primary if it is
+// the only voter and already serves databases, unless the last argument says that the operator chose the other
+// node.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -79,8 +80,9 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		failed)
 }
 
-// NoneHasReplica reports whether this node has a transaction log of the database, but neither it nor any
-// responding node has a usable replica. A log alone is not enough to rebuild the file.
+// NoneHasReplica reports whether only a transaction log is left of the database, which is not enough to rebuild
+// the file. That is the case if this node has a log but no usable replica, and no other responding node has a
+// replica.
 func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
@@ -106,8 +108,8 @@ func (o *Peers) AllAlive() bool {
 }
 
 // pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or ""
-// if there is none. The primary must add the database before it hands over its role. Only a primary can start
-// replicating a file, so the next primary would have to hand the role back to this node.
+// if there is none. A switchover should wait for that. The file is on this host and only a primary can start
+// replicating it, so this node would have to become primary again.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -123,8 +125,8 @@ func (o *Peers) pendingAdoption(ctx context.Context) string {
 	return ""
 }
 
-// fetchRegistered fetches a database that the cluster state lists from another node. It tries the node with the
-// newest transaction first.
+// fetchRegistered downloads one of the cluster's databases from another node. It tries the node with the newest
+// transaction first.
 func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r cluster.PrimaryTerm,
 	all map[string]quorum.Inventory) error {
 	var ids []string
@@ -148,11 +150,12 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". The caller passes a
-// context that ends when this node stops being primary. HandOverTo therefore treats the end of ctx as success
-// and returns nil. It returns an error if the switchover fails first.
+// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". The caller must
+// pass a context that is canceled when this node stops being primary. HandOverTo blocks until then and returns
+// nil, or returns an error if the switchover fails first.
 //
-// Waiting for the switchover to complete would deadlock, because the switchover waits for the caller to return.
+// The switchover finishes in the background. It cannot finish earlier, because it waits for the caller to
+// return.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

@@ -16,8 +16,8 @@ const MethodOverview = "node.overview"
 const fileNamesTimeout = time.Second
 
 // fetchFileNames asks the primary for the file names of its databases, so that new local replicas get the same
-// names. It asks only about databases that have neither a local path nor a known file name. Earlier versions of
-// lsnode stored no file name in the cluster state when they added a database.
+// names. It skips databases whose path or file name is already known. The cluster state normally supplies the
+// name, but lacks it for databases that an earlier version of lsnode added.
 func (r *Follower) fetchFileNames(ctx context.Context, primary string, names []string) {
 	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, placed := r.Databases.Registry.Lookup(name)

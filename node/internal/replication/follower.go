@@ -120,9 +120,11 @@ func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, e
 	return nil, nil
 }
 
-// RepairPages asks the goroutine that replicates d to repair the pages that the report lists as damaged. The
-// returned channel is closed when the repair is finished. It is nil if no goroutine replicates d. The bool
-// result is false if this node is not following a primary.
+// RepairPages starts a repair of the replica d, given the result of a check that found damaged pages. The
+// returned channel is closed when the repair is finished.
+//
+// If this node is not following a primary, RepairPages returns nil and false. If it is following one but not
+// replicating d, it returns nil and true.
 func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
 	l := r.current.Load()
 	if l == nil {

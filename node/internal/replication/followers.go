@@ -24,8 +24,8 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// published holds each database's highest TXID that is durable on a quorum, as PublishSynced last recorded
-	// it in the databases.
+	// published holds the TXIDs that were last reported as durable on a quorum, one per database. It lets the
+	// primary skip the next report if nothing has changed.
 	published atomic.Pointer[quorum.Majority]
 	// publishedAt is when PublishSynced last checked for commits that have become durable on a quorum. It
 	// limits the rate of those checks, and is nil when this node has just become primary.
@@ -88,8 +88,8 @@ func (t *followerTracker) wantsPositions(id string) bool {
 }
 
 // recordResponse records a follower's response to a heartbeat, and returns the follower's durable position in
-// each database. Two arguments describe the moment at which the heartbeat was sent. The sent map holds the
-// primary's positions, and the synced map holds the TXIDs that were durable on a quorum.
+// each database. The two map arguments describe the primary at the time of the heartbeat. The first holds its
+// latest positions, and the second the TXIDs that were durable on a quorum.
 func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()

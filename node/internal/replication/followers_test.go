@@ -79,7 +79,8 @@ func TestCaughtUpEnds(t *testing.T) {
 	}
 }
 
-// recordResponse returns only positions that the follower has confirmed as durable.
+// The primary learns from a follower's heartbeat response which positions the follower has on disk. It must not
+// assume any position that the response does not confirm.
 func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	tracker := newFollowerTracker()
 	sent := positionMap{"app": dbtest.At(3, 9)}
@@ -94,8 +95,8 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// A heartbeat carries a database's highest TXID that is durable on a quorum only if that TXID has changed since
-// the follower's last response.
+// Heartbeats tell a follower up to which TXID each database is durable on a quorum. They omit a database whose
+// TXID has not changed since the follower's last response.
 func TestChangedSynced(t *testing.T) {
 	tracker := newFollowerTracker()
 	all := map[string]walstream.TXID{"a": 1, "b": 2}

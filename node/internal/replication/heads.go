@@ -9,9 +9,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// headCache caches the last position in the primary's transaction log of every database, fetched in one
-// request. When a node starts following a primary, most databases have no transactions to fetch. Without the
-// cache, each database would need a connection of its own to find that out.
+// headCache remembers how far each database has advanced on the primary. It fetches all these positions in one
+// request. When a node starts following a primary, most of its databases are already up to date. Without the
+// cache, each would need its own connection to find that out.
 type headCache struct {
 	client *pull.Client
 

@@ -44,10 +44,10 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// The primary sends one round of heartbeats per heartbeatInterval. Nonvoting read replicas take turns, because
-// each response costs an fsync and no quorum depends on it. A round normally includes at most replicasPerRound
-// of them. It includes more if necessary, so that each gets a heartbeat at least every maxReplicaRounds rounds
-// and can measure its lag.
+// The primary sends heartbeats in rounds. A node fsyncs its log before it responds, and no quorum needs the
+// responses of nonvoting replicas, so those replicas take turns. A round normally includes at most
+// replicasPerRound of them. In a large cluster it includes more, so that each replica can measure its lag at
+// least every maxReplicaRounds rounds.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3
@@ -138,7 +138,8 @@ const publishInterval = 20 * time.Millisecond
 func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {
-		// Skipping this update is safe, because the heartbeat loop calls this method periodically.
+		// The previous run was too recent, so do nothing. The heartbeat loop calls this method periodically and
+		// will pick up any changes.
 		return
 	}
 	h.followers.publishedAt.Store(&now)

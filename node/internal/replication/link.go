@@ -64,8 +64,8 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 }
 
 // TrackErrors starts tracking problems with the external NATS server, so that [Link.Status] can report them.
-// The caller calls the returned function when the node stops publishing or subscribing. That function discards
-// the problems, because a publisher's problems need not apply to a subscriber, and vice versa.
+// The returned function forgets the problems. Call it when the node's role ends: a primary publishes and a
+// follower subscribes, so the problems of one role may not affect the other.
 func (l *Link) TrackErrors() (troubles *stream.Troubles, end func()) {
 	troubles = stream.NewTroubles(l.config.NATS, l.logger)
 	l.troubles.Store(troubles)

@@ -49,9 +49,9 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
-// noneHasFile reports whether the other nodes are known to have no file of the database, either as a usable
-// replica or as a writable file. The map argument all holds their responses by node ID. If a node that stores
-// databases has not responded, the result is false.
+// noneHasFile reports whether it is certain that no other node has a file for the named database. Both usable
+// replicas and writable files count. The last argument holds the file lists that the other nodes sent, by node
+// ID. A missing list makes the result false, unless that node is a witness.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {

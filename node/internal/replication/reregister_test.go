@@ -38,8 +38,8 @@ func TestWhoHasANewerCopy(t *testing.T) {
 	}
 }
 
-// noneHasFile returns false if a node that stores databases has not responded, because that node may have
-// the file.
+// A node may conclude that no other node has a file for a database only if they have all responded. Witnesses
+// are exempt, because they store no databases.
 func TestNoneHasFileNeedsEveryResponse(t *testing.T) {
 	nodes := map[string]state.Node{"a": {}, "b": {}, "c": {}, "w": {Witness: true}}
 	for what, c := range map[string]struct {

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// raftReplayGrace delays resuming replication of a database that this node had stopped replicating. The delay
-// begins when the node starts following a primary. After a restart, the cluster state may list a removed
-// database until Raft has replayed its log. Resuming during that time would take over a file that applications
+// raftReplayGrace is how long a node that has just started following a primary waits before it resumes
+// replicating a database that was unregistered. After a restart, the cluster state may still list such a
+// database until Raft has replayed its log. Acting on that stale state would take over a file that applications
 // now use directly.
 const raftReplayGrace = 300 * time.Millisecond
 

@@ -26,9 +26,9 @@ func NewSyncer(r *role.Roles, h *Heartbeats, f *Follower) *Syncer {
 	return &Syncer{Roles: r, heartbeats: h, follower: f}
 }
 
-// Sync blocks until all commits made to the database before the call are durable on a quorum of the voters
-// that includes this node. After that, no node can be promoted without them. Concurrent calls for one
-// database share the work.
+// Sync blocks until all commits made to the database before the call are on disk, both on this node and on a
+// quorum of the voters. After that, no failover can lose these commits. Concurrent calls for one database share
+// the work.
 func (c *Syncer) Sync(ctx context.Context, name string) (api.Synced, error) {
 	r, err := c.Serving(ctx)
 	if err != nil {
@@ -118,9 +118,9 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 
 // syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
 //
-// With at most two voting hosts, this node is the only voter or may soon become it. syncLocal then also fsyncs
-// the database's files. After a restart, an only voter treats its database file as correct if the file and the
-// log disagree. A commit that is durable only in the log could therefore be lost.
+// If at most two hosts vote, syncLocal also fsyncs the database's files. Such a cluster has a single voter or
+// can shrink to one at any time. After a restart, a single voter trusts its database file over its log, so it
+// could lose a commit that is only in the log.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -134,9 +134,9 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole prepares this node to become the only voter, and reports whether it is ready. It fsyncs the files
-// of all open databases. After a restart, an only voter treats a database file as correct even if its
-// transaction log has more commits, so the files must be on disk.
+// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. After a
+// restart, an only voter trusts its database files over its transaction log. A power loss could then undo
+// commits that are durable only in the log. To prevent that, MayBeSole fsyncs the files of all open databases.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

@@ -77,8 +77,9 @@ func testOverlap(t *testing.T) {
 	first.Wait()
 }
 
-// With Gather, goroutines that call Do in a loop mostly share the same execution of the work function. Without
-// Gather they split into groups that take turns, which requires more executions.
+// With the Gather option, a batch waits briefly for more callers. Goroutines that submit work in a loop then
+// mostly end up in one batch. Without the option they split into batches that take turns, so the work runs more
+// often.
 func TestGather(t *testing.T) { synctest.Test(t, testGather) }
 
 func testGather(t *testing.T) {
@@ -105,8 +106,8 @@ func testGather(t *testing.T) {
 	}
 }
 
-// A Group with Gather set backs off if the extra callers that it waits for never arrive. Its count of failed
-// waits then reaches the cap, maxFailedGathers.
+// With the Gather option, a batch waits briefly for more callers. If they never come, the Group must back off
+// and wait less and less often. The test checks that the backoff reaches its maximum.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -123,8 +124,8 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			// Start a new caller while this work is still running. Each caller calls Do only once, so the next
-			// batch waits in vain for the current caller to come back.
+			// Queue the next caller while this batch is still running. The Group then expects both callers in
+			// the next batch. It waits in vain, because each caller calls Do only once.
 			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)
@@ -155,8 +156,8 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// Two callers are inside Do when the slow work ends, so the second batch waits until it has two. The first
-	// caller never calls again, so that wait must time out.
+	// This call queues behind a batch that takes a second. The Group then waits for that batch's caller to call
+	// again, which never happens. The wait must time out quickly.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

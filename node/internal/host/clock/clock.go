@@ -33,14 +33,15 @@ type Clock struct {
 	others map[string]reading // latest readings of other clocks, by name; guarded by mu
 }
 
-// reading pairs the time that a clock showed with the value of CLOCK_BOOTTIME (steady) at that moment.
+// reading is one sample of a wall clock, such as this host's or another node's. It includes this host's
+// CLOCK_BOOTTIME at the moment of the sample, so that the sample's age is known even if a wall clock jumps.
 type reading struct {
 	time   time.Time
 	steady time.Duration
 }
 
-// at extrapolates the reading to another moment, which is given as a CLOCK_BOOTTIME value. It returns the time
-// that the observed clock would show at that moment.
+// at estimates what the sampled wall clock shows at another moment, by adding the time elapsed since the
+// sample. The argument is the value of CLOCK_BOOTTIME at that moment.
 func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady - r.steady) }
 
 // New returns a Clock that starts at the host's current time.
@@ -60,9 +61,11 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the current time, as agreed by the most clocks. That is the host's wall clock unless it has
-// jumped by more than a minute, or other observed clocks or the primary (see [Clock.Follow]) overrule it. Now
-// ignores such a jump until other clocks agree with it.
+// Now returns the current time for use in timestamps. That is normally the host's wall clock.
+//
+// To guard against a wrong wall clock, Now compares it with the clocks of other nodes and of the archive, and
+// goes with the largest group that agrees. If the wall clock jumps by more than a minute, Now ignores the jump
+// until other clocks confirm it. See also [Clock.Follow].
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -82,14 +85,15 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// agreed picks the time that the most clocks agree with, to within maxSkew. Each input is both a candidate and
-// a vote. The inputs are the last chosen time extrapolated to the present (previous), the host's wall clock
-// (wall), and the other clocks. If the first two agree, only the wall clock counts. A tie goes to the earliest
-// input in that order.
+// agreed holds a vote on the current time and returns the winner. Each of the given times votes for all times
+// within maxSkew of it. A tie goes to the earlier argument.
+//
+// The first argument is the previous winner, advanced by the time elapsed since. Unless it disagrees with the
+// host's wall clock, it is left out, so that this host does not vote twice.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
-	// The most widely shared time wins below. If the previously chosen time agrees with the wall clock, drop
-	// it, so that this host does not count twice.
+	// The first two entries both come from this host. If they agree, keep only the wall clock, so that this
+	// host does not get two votes.
 	if near(previous, wall) {
 		all = all[1:]
 	}
@@ -141,9 +145,9 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow records the primary's current time as one of the clocks that [Clock.Now] consults. If c's own time
-// differs from the primary's by more than maxSkew, c also jumps to the primary's time. That keeps timestamps
-// continuous if this node becomes primary.
+// Follow records the time that the primary has reported, so that [Clock.Now] takes it into account. If this
+// Clock is more than a minute away from that time, it adopts the primary's time. Timestamps then do not jump if
+// this node becomes primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()
@@ -153,9 +157,9 @@ func (c *Clock) Follow(name string, primaryTime time.Time) {
 	}
 }
 
-// CheckSkew returns an error if the host's wall clock is more than a minute away from any recently observed
-// clock. It also returns an error if the wall clock is that far from the time used for timestamps, as after a
-// jump.
+// CheckSkew returns an error if the host's wall clock seems wrong. It compares the wall clock with the times
+// that other nodes and the archive have recently reported, and with [Clock.Now]. Any difference of more than a
+// minute is an error.
 func (c *Clock) CheckSkew() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -43,8 +43,8 @@ func (r *reader) set(gate chan struct{}, fails bool) {
 	r.gate, r.fails = gate, fails
 }
 
-// Lines dropped while the destination hangs are counted and reported when it recovers, each time it
-// happens.
+// The writer drops log lines when its destination hangs for too long, and reports their number when the
+// destination recovers. The test repeats the hang to check that the second loss is reported too.
 func TestHangingReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, reported := &reader{}, 0

@@ -23,9 +23,10 @@ const (
 	maxSmallHeap = 12 << 20
 )
 
-// PaceGC makes garbage collections less frequent while a small heap is being collected many times per second,
-// until ctx is canceled. It also calls [Boost] when such a burst starts, which is sooner than [Adapt] would
-// notice the load. After the burst, it returns the extra memory to the operating system.
+// PaceGC reduces the cost of garbage collection under load, until ctx is canceled. A busy process with a small
+// heap collects many times per second. When PaceGC detects such a burst, it lets the heap grow further between
+// collections. It also calls [Boost], so that the process can use all processors right away. After the burst,
+// it returns the extra memory to the operating system.
 //
 // It returns immediately if GOGC is set in the environment. A program should call it only once, and a library
 // not at all.

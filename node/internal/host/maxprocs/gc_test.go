@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// The GC percentage is raised only while a small heap is collected often.
+// PaceGC raises the GC percentage (GOGC) when garbage collections become frequent. It restores the default when
+// the heap grows large or the collections stop.
 func TestPaceGC(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

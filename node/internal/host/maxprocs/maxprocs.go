@@ -29,14 +29,16 @@ const (
 	// idleSampleInterval replaces sampleInterval while GOMAXPROCS is 1. It is longer because each sample wakes
 	// an otherwise idle process.
 	idleSampleInterval = 400 * time.Millisecond
-	raiseThreshold     = 0.5 // CPU usage, in cores, at which to restore all processors
-	lowerThreshold     = 0.4 // CPU usage, in cores, below which one processor is enough
+	// raiseThreshold is the CPU usage, in cores, at which GOMAXPROCS goes from 1 back to its default.
+	raiseThreshold = 0.5
+	lowerThreshold = 0.4 // CPU usage, in cores, below which one processor is enough
 	// Number of consecutive low-load samples after which GOMAXPROCS is set to 1.
 	lowerAfterSamples = 10
 	// A goroutine that waits this many seconds to be scheduled counts as late.
 	longWait = 0.01
-	// maxLate is how many recorded scheduling delays of at least longWait are tolerated per sample. The runtime
-	// records only a fraction of all delays.
+	// maxLate is how many times goroutines may be scheduled late between two load measurements. Any more means
+	// that one processor is not enough. The number is low because the runtime records only a fraction of all
+	// delays.
 	maxLate = 3
 )
 
@@ -108,8 +110,9 @@ type load struct {
 	quietSamples int // consecutive samples with low CPU usage and few scheduling delays
 }
 
-// addSample decides again whether one processor is enough, given a new measurement of the load. The arguments
-// are the CPU usage in cores, and the number of long scheduling delays since the previous measurement.
+// addSample records a measurement of the load, and updates the decision whether the process can run with
+// GOMAXPROCS=1. The arguments are the CPU usage in cores, and the number of long scheduling delays since the
+// previous measurement.
 func (l *load) addSample(used float64, late uint64) {
 	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
 		l.quietSamples = 0

@@ -85,8 +85,8 @@ func TestCPUTime(t *testing.T) {
 	}
 }
 
-// The late function detects an overloaded scheduler. With one processor and many busy goroutines, it counts
-// more long scheduling delays than maxLate tolerates.
+// An overloaded scheduler must be detected. Many busy goroutines compete for one processor, so they have to
+// wait to run. The number of long waits must exceed the overload threshold, maxLate.
 func TestLate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -29,7 +29,8 @@ type Advisor struct {
 	root    int // The uid that counts as root: 0, except in tests.
 }
 
-// New returns the advisor of a node with the given data directory.
+// New returns an [Advisor], which suggests chown commands to fix permission errors, for the node with the given
+// data directory.
 func New(dataDir string) Advisor { return Advisor{dataDir: dataDir, uid: os.Geteuid()} }
 
 // Explain appends a suggested chown command to err if err is a permission error that involves files owned by

@@ -16,9 +16,9 @@ import (
 const (
 	// interval is the time between scans of /proc while unreaped zombie processes exist.
 	interval = 250 * time.Millisecond
-	// leaderGraceScans is how many scans of /proc leave a zombie unreaped if it leads a process group. A node
-	// starts its own child processes as group leaders and waits for them itself. Reaping such a child first
-	// would make that wait fail.
+	// leaderGraceScans delays the reaping of a zombie that is a process group leader, by this many scans of
+	// /proc. Such a zombie may be one of the node's own child processes, which the node waits for itself.
+	// Reaping it first would make that wait fail.
 	leaderGraceScans = 40
 )
 
@@ -49,10 +49,12 @@ func Orphans(ctx context.Context) {
 	}
 }
 
-// scan searches /proc for zombie children of the parent process. It calls reap for a zombie on the second scan
-// that sees it. A zombie that leads a process group is first skipped for leaderGraceScans scans. The result
-// maps the PID of each unreaped zombie to the number of scans that have seen it. The caller passes that map to
-// the next call.
+// scan searches /proc once for zombie children of the given process, and calls reap for those that have
+// lingered. The delay lets code that is waiting for a child collect it first. A zombie is spared for one scan,
+// or for leaderGraceScans scans if it leads a process group.
+//
+// The result counts, by PID, how many scans have seen each remaining zombie. The caller passes it to the next
+// call.
 func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A zombie process is reaped by the second scan of /proc that sees it. A zombie that leads a process group is
-// first skipped for leaderGraceScans scans.
+// Zombies are reaped only after a delay, in case other code is waiting for them. An ordinary zombie survives
+// one scan of /proc. A process group leader may be the node's own child, so it survives leaderGraceScans scans.
 func TestLook(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		cmd := exec.Command("true")

@@ -22,9 +22,9 @@ var (
 	reference   = regexp.MustCompile(`^\$(?:\{([^}\n]*)\}|([A-Za-z_][A-Za-z0-9_]*))`)
 )
 
-// shellVariables are variables that are normally set in a shell. A reference such as $PATH in a .env file is an
-// error unless an earlier line of that file sets the variable. Keeping the reference as literal text would be
-// wrong, because the author clearly expected it to expand.
+// shellVariables lists variables that the author of a .env file may expect to inherit from a shell. The parser
+// expands only variables that the file itself has set, and normally keeps an unknown $NAME as literal text. For
+// these names that would surely be a mistake, so it reports an error instead.
 var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 
 // ParseDotenv parses a .env file and returns its variables as NAME=VALUE, without quoting.

@@ -41,8 +41,8 @@ func ReadEnvironment(text string) (env Environment) {
 		}
 	}
 	for _, variable := range exported {
-		// If the file has both "NAME=VALUE" and "export NAME=VALUE", keep the first form. systemd ignores the
-		// export line, so the service has been using the other value.
+		// If the file sets a variable both with and without "export", keep the value without it. That is the
+		// value that the service has been using, because systemd ignores export lines.
 		if name, _, _ := strings.Cut(variable, "="); env.index(name) < 0 {
 			env.Set(variable)
 		}
@@ -54,8 +54,9 @@ func ReadEnvironment(text string) (env Environment) {
 func systemdValue(text string) (value, rest string) {
 	var out []byte
 	var quote byte
-	bare := false // after unquoted text, quotes are ordinary characters
-	keep := 0     // length of out without trailing unquoted whitespace
+	// bare is set once the value contains unquoted text. From then on, quotes are ordinary characters.
+	bare := false
+	keep := 0 // length of out without trailing unquoted whitespace
 	for i := 0; i < len(text); i++ {
 		c := text[i]
 		switch {

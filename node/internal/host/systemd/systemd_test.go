@@ -43,7 +43,8 @@ func TestEdit(t *testing.T) {
 	}
 }
 
-// The sandbox is relaxed only as far as the configuration requires.
+// The generated systemd drop-in loosens the service's security restrictions only as far as the node's
+// configuration requires.
 func TestSandbox(t *testing.T) {
 	for _, tt := range []struct {
 		needs Needs

@@ -10,8 +10,8 @@ import (
 // Needs lists what a node's configuration requires beyond the default sandbox of the systemd unit.
 type Needs struct {
 	Writes []string // absolute paths of directories that lsnode or the application writes to
-	// Extra lists further writable directories that the operator named. They are not in the configuration
-	// file, so [Sandbox] records them in the systemd drop-in, from which [ExtraOf] reads them back.
+	// Extra lists further directories that the operator wants to be writable. The configuration file does not
+	// mention them, so the list is stored in the generated systemd drop-in.
 	Extra   []string
 	Program bool // the node runs an application as a child process
 }
@@ -39,7 +39,9 @@ var writableDirs = []string{"/srv/", "/mnt/", "/var/lib/lsnode/"}
 func Sandbox(needs Needs) string {
 	home, writes := "yes", ""
 	if needs.Program {
-		home = "read-only" // many applications are installed in a home directory
+		// Let the service read home directories instead of hiding them, because many applications are installed
+		// there.
+		home = "read-only"
 	}
 	for _, dir := range slices.Concat(needs.Writes, needs.Extra) {
 		if isUnder(dir, "/home/", "/root/") {

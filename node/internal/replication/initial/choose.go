@@ -15,9 +15,10 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose resolves the case in which the hosts may have different existing files for a new database. It selects
-// the files of one node, given by name or ID, for every database that awaits this decision. The primary then
-// switches over to that node. Choose returns once those files have become the cluster's databases.
+// Choose carries out an operator's choice of a node, given by name or ID. When a database is added to the
+// cluster, several hosts may already have a file for it. Choose selects that node's file for every database
+// that awaits such a decision. The primary then switches over to the node. Choose returns once the files have
+// become the cluster's databases.
 //
 // It does nothing and returns nil if no decision is pending, or if the node is unknown, is down or cannot
 // become primary.
@@ -33,8 +34,8 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 	// to that node and reports the failure then.
 	case !f.Cluster.Alive(m.ID):
 		return nil
-	// Skip the RPC to the chosen node if no new database is waiting for the choice of its initial file. A
-	// witness stores no databases and cannot tell, so it always sends the RPC.
+	// The RPC below tells a node that the operator wants its files to be used for new databases. Skip it if no
+	// database awaits that decision. A witness stores no databases and cannot tell, so it always sends the RPC.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}

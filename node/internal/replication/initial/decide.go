@@ -14,22 +14,23 @@ import (
 type host struct {
 	id, name string
 	self     bool
-	eligible bool  // The host can become primary.
-	err      error // Why the host did not describe its file, or nil if it did.
+	eligible bool // The host can become primary.
+	// err is set if the primary could not find out whether this host has a file for the database.
+	err error
 	report
 }
 
-// Holder identifies another host whose existing SQLite file was selected as the initial content of a new
-// database. That host must become primary before replication can start. The zero value means that there is no
-// such host.
+// Holder identifies the host whose SQLite file will be the initial content of a new database, if that is not
+// this host. Only a primary can start replicating a file, so that host must become primary. The zero value
+// means that there is no such host.
 type Holder struct {
 	ID string
 	// Chosen is set if the operator selected this host's file as the initial content of the database.
 	Chosen bool
 }
 
-// verdict is the decision about which host's existing file becomes a new database. The zero value lets the
-// primary proceed with its own file.
+// verdict is the primary's decision on where a new database gets its initial content. Any host may already have
+// a file for it. The zero value means that the primary uses its own file.
 type verdict struct {
 	source Holder
 	// wait explains why the new database's initial file cannot be selected yet, and what the operator can do.
@@ -39,9 +40,9 @@ type verdict struct {
 	conflict bool
 }
 
-// decide selects the host whose existing file becomes the initial content of a new database. If the pending
-// argument is not nil, the decision waits until all hosts have joined and responded, or until the operator
-// chooses a host.
+// decide selects the host whose file becomes the initial content of a new database. The second argument is the
+// stored state of an unfinished comparison of the hosts' files, or nil if there is none. During such a
+// comparison, the decision waits until all hosts have joined and responded, or the operator chooses a host.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -51,8 +52,8 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// Once the operator has chosen a host to supply the new database, stop waiting for absent hosts. This
-	// applies even if the chosen host has no file for this database.
+	// If the operator has chosen any host, stop waiting for hosts that are absent. The chosen host may have no
+	// data for this database, in which case another host's file is used.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {
@@ -80,9 +81,9 @@ func withRows(hosts []host) []host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
 }
 
-// incomplete returns a message if the primary cannot compare all hosts' files yet, because a host has not
-// joined or responded. It returns "" if no host is missing. It also returns "" if the pending argument is nil,
-// which means that no comparison is in progress.
+// incomplete explains why it is too early to choose a new database's initial content: a host that may have a
+// file for it has not joined or responded. It returns "" if no host is missing. It also returns "" if the
+// second argument is nil, which means that there is no need to wait for all hosts.
 func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	if pending == nil {
 		return ""

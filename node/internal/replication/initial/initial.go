@@ -37,7 +37,7 @@ import (
 )
 
 const (
-	// callTimeout limits a request that does not make a host read its whole database file.
+	// callTimeout is the timeout for ordinary, quick requests to other hosts.
 	callTimeout = 5 * time.Second
 	// readTimeout limits a request that makes a host read its whole database file to compute the checksum.
 	// After a timeout the host continues reading, so that a later request can get the result.
@@ -49,13 +49,15 @@ const (
 // use.
 type Files struct {
 	*role.Roles
-	ctx     context.Context // canceled by Close
-	cancel  context.CancelFunc
-	reading sync.Map // names of the databases whose file is being read for a request
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	// reading holds the names of the databases whose local file is being inspected for the primary. It prevents
+	// two inspections of one file at a time.
+	reading sync.Map
 
 	mu sync.Mutex
-	// chosen counts, by database, the running operator commands that select this host's file as the database's
-	// initial content. Guarded by mu.
+	// chosen records the databases for which an operator has picked this host's file as the initial content.
+	// Each value is the number of such commands that are still running. Guarded by mu.
 	chosen map[string]int
 }
 
@@ -65,7 +67,8 @@ func New(r *role.Roles) *Files {
 	return &Files{Roles: r, ctx: life, cancel: cancel, chosen: map[string]int{}}
 }
 
-// Close cancels any reading of database files that other nodes have requested. f may be nil.
+// Close cancels the work that f is doing for other nodes, such as computing the checksum of a database file. f
+// may be nil.
 func (f *Files) Close() {
 	if f != nil {
 		f.cancel()
@@ -86,10 +89,12 @@ func (f *Files) Expect(hosts int) error {
 	return nil
 }
 
-// Compare makes one attempt to decide which host's existing file becomes the initial content of a database. The
-// primary calls it while it has no transaction log for that database. Compare returns an error if the decision
-// must wait, for example because the files differ. If it returns a non-zero Holder, that host must become
-// primary. Otherwise this node may proceed.
+// Compare makes one attempt to decide which host's file becomes the initial content of a new database. The
+// primary calls it while it has no transaction log for that database.
+//
+// If another host's file is selected, Compare returns that host, which must then become primary. If it returns
+// the zero value, this node can go ahead and open the database. It returns an error if the decision must wait,
+// for example because the files differ.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
 	own, err := d.Comparison()
 	if err != nil {
@@ -112,15 +117,15 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// The Blocking field stops the primary from reporting itself as writable while this database is undecided.
-	// Set it only during bootstrap or if no database is registered yet. A database that is added later must not
-	// take the others out of service.
+	// While the hosts have not settled whose file to use for this database, the Blocking field can make the
+	// primary report itself as not writable. That is appropriate only during bootstrap or if the cluster has no
+	// database yet. A database that is added later must not take the others out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// Another host's file was selected, so that host must become primary and then compare the files again.
-		// Do not announce this outcome, so that the other hosts' status keeps showing why the database is not
-		// available yet.
+		// Another host's file was selected. That host must become primary and compare the files again, so the
+		// database is not available yet. Do not notify the other hosts, because they would remove the
+		// explanation for the delay from their status.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -131,8 +136,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 }
 
 // adoptedElsewhere handles a database that an earlier primary started replicating and that this node has not
-// received. The hosts may still have a record that they are choosing among their existing files for it. In that
-// case, the file that the earlier primary replicated wins.
+// received. Some hosts may still be waiting to learn whose file to use for it. In that case, the file that the
+// earlier primary replicated wins.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -144,9 +149,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// ResolveComparison reuses this node's file if the lookup finds its checksum, and renames the file
-	// otherwise. Force the rename with a lookup that finds nothing. The database is then fetched from the host
-	// that has its log.
+	// This node will fetch the database from another host, so its own file must be moved out of the way.
+	// Pretend that the file's checksum matches no version of the database, which makes ResolveComparison rename
+	// the file.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
@@ -192,8 +197,8 @@ func (f *Files) requestReports(ctx context.Context, hosts []host, r request, sel
 	}
 }
 
-// announce sends the other hosts the outcome of comparing their files for a new database. Failures are only
-// logged. While the decision is pending, each call of Compare announces it again.
+// announce tells the other hosts the result of an attempt to choose the initial content of a new database.
+// Failures are only logged. As long as the choice remains open, each new attempt is announced again.
 func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -223,8 +228,8 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	if err := f.Cluster.Call(ctx, id, method, in, out); rpc.Code(err) != rpc.CodeUnknownMethod {
 		return err
 	}
-	// Both an earlier version and a node that is still starting report an unknown method. Distinguish them with
-	// a request that every version serves once it has started.
+	// The member does not know the requested RPC. Either it runs an earlier version, or it is still starting.
+	// To find out which, send a request that every version serves once it has started.
 	if _, err := quorum.Query(ctx, f.Cluster, id, quorum.Request{}, nil); err != nil {
 		return errUnreachable
 	}
@@ -234,9 +239,9 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge returns the state of the choice among the hosts' existing files for a new database. It combines the
-// state that each host has stored with the files that the hosts report now. It returns nil if no host has
-// stored any state and at most one has a file with rows.
+// merge works out whether the hosts must compare their files to choose a new database's initial content. That
+// is necessary if several hosts have a file with rows, or if any host has a record of an unfinished comparison.
+// The result combines those records. It is nil if no comparison is needed.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several
@@ -251,13 +256,15 @@ func merge(hosts []host) *dbfile.Comparison {
 		return nil
 	}
 	if len(hosts) >= c.Hosts {
-		c.Hosts = 0 // Enough hosts have joined. Clear the count, so that a host that is removed later is not waited for.
+		// All expected hosts have joined, so drop the minimum number of hosts. Otherwise, removing a host later
+		// would make the primary wait again.
+		c.Hosts = 0
 	}
 	return &c
 }
 
-// err returns the error that the status shows while a new database's initial file cannot be selected, or nil if
-// nothing blocks the selection.
+// err returns an error that explains why the primary cannot yet decide which host's file to use for a new
+// database. The status shows this error. The result is nil if nothing blocks the decision.
 func (o outcome) err() error {
 	if o.Wait == "" {
 		return nil

@@ -19,7 +19,8 @@ const (
 	methodChoose  = "node.initial.choose"
 )
 
-// request asks a host whether it has an existing SQLite file for a new database. The response is a report.
+// request is the primary's question to a host when a database is added to the cluster: does the host already
+// have a SQLite file for it?
 type request struct {
 	Database string `json:"database"`
 	// Freeze asks the host to write-lock its database file and report the file's size, modification time and
@@ -27,7 +28,8 @@ type request struct {
 	Freeze bool `json:"freeze,omitempty"`
 }
 
-// report is a host's response to the primary about the host's existing file for a new database.
+// report is a host's answer when the primary asks whether it already has a file for a database that is being
+// added to the cluster.
 type report struct {
 	Logged bool `json:"logged,omitempty"` // the host already has a transaction log for the database
 	// Rows is set if the host's database file contains rows and is not replicated yet.
@@ -36,17 +38,18 @@ type report struct {
 	// database.
 	Chosen bool `json:"chosen,omitempty"`
 	// File holds the size, modification time and checksum of the host's database file. It is nil unless the
-	// request set Freeze and the file has rows.
+	// primary asked for these details and the file contains rows.
 	File    *dbfile.InitialFile `json:"file,omitempty"`
 	Pending *dbfile.Comparison  `json:"pending,omitempty"`
 }
 
-// outcome is the result of one call of [Files.Compare] on the primary. The primary sends it to the other
-// hosts, so that they can record it and show it in their status.
+// outcome is the result of one attempt by the primary to decide which host's file becomes the initial content
+// of a new database. The primary sends it to the other hosts, which store it and show it in their status.
 type outcome struct {
 	Database string `json:"database"`
-	// Pending is the state of the unfinished choice among the hosts' files, which each host must store. It is
-	// nil if there is nothing left to compare.
+	// Pending describes the ongoing comparison of the files that the hosts have for the new database. Each host
+	// stores it, so that the comparison survives a restart or failover. It is nil if there is nothing left to
+	// compare.
 	Pending *dbfile.Comparison `json:"pending,omitempty"`
 	// Wait explains why the new database's initial file cannot be selected yet. It is empty if nothing blocks
 	// the selection.
@@ -105,13 +108,14 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 		}
 		own.File = &file
 	}
-	// If ctx was canceled, the check for rows may have wrongly found none, so return the context's error.
+	// A canceled ctx can make the database file look empty above. Return the context's error, so that the
+	// caller does not trust such a report.
 	return own, ctx.Err()
 }
 
-// accept stores, on a follower, the outcome of the primary's attempt to choose a new database's initial file.
-// It also shows the outcome in the status, unless the database is already registered. The goroutine that
-// replicates a registered database sets the status itself.
+// accept runs on a follower, and stores the primary's progress in deciding which host's file to use for a new
+// database. It also shows that progress in the database's status. Once the database is registered with the
+// cluster, replication sets the status, so accept leaves it alone.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

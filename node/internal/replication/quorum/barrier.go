@@ -36,29 +36,32 @@ type Barrier struct {
 	// Replicated reports whether a database is currently registered for replication. Once a database is
 	// unregistered, the barrier stops asking voters to acknowledge its commits.
 	Replicated func(db string) bool
-	// Await blocks until a voter can accept a request. Positions that callers need in the meantime are batched
-	// into that request. If Await is nil, every voter is always ready.
+	// Await blocks until a voter can accept another request to make commits durable. Commits that callers start
+	// waiting for in the meantime all go into that one request. If Await is nil, every voter is always ready.
 	Await func(ctx context.Context, voter string) error
-	// CheckReachable returns an error if it is known that a position cannot reach a quorum, so that Wait can
-	// fail early. It receives the voters that already have the position, and all voters. Wait calls it only
-	// after waiting for lateAfter.
+	// CheckReachable lets a wait for a quorum fail early. It returns an error if too few voters can be expected
+	// to acknowledge the commit. Its arguments are the voters that already have the commit, and all voters. It
+	// is called only once the wait has taken longer than usual.
 	CheckReachable func(have, voters []string) error
 
 	mu sync.Mutex
 	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
 	// Guarded by mu.
 	wanted map[string]walstream.Position
-	wants  uint64 // Number of times that a position in the wanted map has advanced. Guarded by mu.
-	// Nodes that must have a position on disk in addition to the quorum, each with the number of
-	// [Barrier.Expect] calls that require it. Guarded by mu.
+	// wants counts how often callers have asked to make a newer position durable. It measures the demand for
+	// acknowledgements. Guarded by mu.
+	wants uint64
+	// required lists the nodes whose acknowledgement is mandatory, even if a quorum already has a commit. Each
+	// value is the number of active [Barrier.Expect] calls that name the node. Guarded by mu.
 	required map[string]int
 	// Positions known to be on disk, by node and database. Guarded by mu.
 	durable map[string]map[string]walstream.Position
 	// highest position that Wait has confirmed, by database; guarded by mu
 	acked    map[string]walstream.Position
 	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
-	// late records when each voter was last slow. A voter is slow if a Wait call takes longer than lateAfter
-	// and then succeeds without that voter. Recently slow voters are asked last. Guarded by mu.
+	// late records when each voter was last slow to acknowledge a commit, so that a quorum formed late and
+	// without it. When the primary picks voters to ask for acknowledgements, it avoids those that were slow
+	// most recently. Guarded by mu.
 	late map[string]time.Time
 	// Until askAllUntil, the barrier requests acknowledgements from all voters that store databases, instead of
 	// just enough for a quorum. Guarded by mu.
@@ -70,12 +73,13 @@ type Barrier struct {
 	calls       sync.WaitGroup
 }
 
-// RequestFunc asks a voter to make the given positions durable, and passes each response to the callback. It
-// returns after the last response.
+// RequestFunc asks a voter to make the given positions durable. It passes each response to the callback, and
+// returns after the last one.
 //
-// The voter responds once it has all the positions on disk. For a limited time it may then respond again
-// whenever its log grows. The int argument limits the number of these extra responses. A voter that has
-// promised a higher epoch to a candidate rejects the request.
+// The voter first responds when it has all the positions on disk. For a short time afterwards, it may also
+// acknowledge newer commits as they arrive. The fourth argument is the maximum number of these extra responses.
+//
+// A voter rejects the request if it has already promised to support a candidate in a higher epoch.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
@@ -90,7 +94,8 @@ func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	}
 }
 
-// NewBarrier returns the barrier for one term. self is the primary's node ID.
+// NewBarrier returns a [Barrier], with which the primary of the given epoch waits for commits to become durable
+// on a quorum. The second argument is the primary's node ID.
 func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, bool), request RequestFunc) *Barrier {
 	return &Barrier{
 		epoch: epoch, self: self, voters: voters, request: request,
@@ -103,9 +108,11 @@ func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, boo
 	}
 }
 
-// MarkDurable records that a node has positions on disk, and reports whether any of them advanced. It
-// ignores positions of other epochs, because a failover can still discard an earlier primary's transactions
-// even if a quorum has them.
+// MarkDurable records how far a node has flushed each database's log to disk, and reports whether that is
+// progress.
+//
+// Only positions in the current epoch count. A commit from an earlier epoch is not safe just because a quorum
+// has it: a failover could still discard it.
 func (b *Barrier) MarkDurable(node string, positions map[string]walstream.Position) (grown bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -144,8 +151,9 @@ func (b *Barrier) Holders(db string, pos walstream.Position) []string {
 	return b.holdersLocked(db, pos, voters)
 }
 
-// Want starts asking the voters to make pos durable, without blocking. Failed requests are retried at least
-// until release is called. Canceling the term context stops them.
+// Want asks the voters to make pos durable, and returns without waiting for them. Call the returned function
+// when the result is no longer needed. Until then, failed requests are retried. The context should last for the
+// primary's term; canceling it stops the requests.
 func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -164,10 +172,11 @@ func (b *Barrier) Want(term context.Context, db string, pos walstream.Position) 
 	}
 }
 
-// Wait blocks until pos is durable on a quorum that includes this node, and on all nodes passed to
-// [Barrier.Expect]. It returns the voters that have pos. It fails if the term ends, CheckReachable returns
-// an error, or ctx is done. Canceling ctx ends only the wait; canceling the term context also stops the
-// requests.
+// Wait blocks until pos is durable on this node, on a quorum, and on all nodes passed to [Barrier.Expect]. It
+// returns the voters that have pos. It fails early if CheckReachable reports that no quorum is possible.
+//
+// Wait also fails if either context is canceled. The first limits only this call. The second should last for
+// the primary's term, because the background requests to the voters run under it.
 func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Position) ([]string, error) {
 	defer b.Want(term, db, pos)()
 	lateTicker := time.NewTicker(lateAfter)
@@ -220,9 +229,11 @@ func (b *Barrier) Wait(ctx, term context.Context, db string, pos walstream.Posit
 	}
 }
 
-// Expect makes every Wait call also wait for the given nodes, whether or not they are voters, until release is
-// called. It immediately asks those nodes to acknowledge the positions that callers have requested so far.
-// Canceling the term context stops the requests.
+// Expect makes the given nodes' acknowledgements mandatory: [Barrier.Wait] waits for them in addition to a
+// quorum. The nodes need not be voters. The requirement lasts until the returned function is called.
+//
+// Expect immediately starts asking the nodes for any outstanding acknowledgements. Canceling the context stops
+// those requests.
 func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -238,7 +249,8 @@ func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) 
 				delete(b.required, id)
 			}
 		}
-		// Wake the Wait calls, because they may have been blocked only on the nodes that were just released.
+		// These nodes' acknowledgements may no longer be required. Wake the callers that are waiting for a
+		// commit, because some may now be able to return.
 		b.notifyLocked()
 	})
 }
@@ -261,15 +273,16 @@ const (
 	// lateAfter is how long a sync waits for the voters that it asked first before it also asks the others. It
 	// exceeds the usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
-	// catchUpWindow is how long the barrier requests acknowledgements from all voters that store databases,
-	// instead of just a quorum, after [Barrier.Holds] finds a lagging node.
+	// catchUpWindow is how long the primary asks all voters to acknowledge commits after it finds that a node
+	// is lagging. Normally it asks just enough voters for a quorum.
 	catchUpWindow = time.Second
 )
 
 // chosenLocked returns the voters to ask for acknowledgements. Normally it picks just enough other hosts for a
-// quorum, and prefers those that have not been slow recently. In two cases it returns every voter that stores
-// databases, which can include the archive: before the time b.askAllUntil, and if there is no other host to
-// pick.
+// quorum, and prefers those that have not been slow recently.
+//
+// For a short time after a voter was slow or lagging, it returns all voters that store data. It does the same
+// if there is no other host to pick. The result can then include the archive, if the archive votes.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -283,7 +296,7 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked makes the barrier request acknowledgements from all voters that store databases, instead of just
+// askAllLocked makes the primary ask all voters that store databases to acknowledge commits, instead of just
 // enough for a quorum. This lasts for at least the given duration.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAllUntil) {
@@ -319,9 +332,9 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to send another request for acknowledgements to a node. The lacks argument is
-// true if the node has not acknowledged everything that callers requested. The recent argument is true if
-// callers requested newer positions while the previous request was in flight.
+// neededLocked reports whether to ask a node for acknowledgements again. There are two reasons to do so, one
+// for each bool argument. The first is that the node has not acknowledged all requested commits. The second is
+// that callers asked about newer commits during the previous request, so more are likely to follow.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -330,10 +343,9 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop repeatedly requests acknowledgements from a node. It continues while callers wait for the node or
-// keep requesting newer positions. Each request also asks the node to stream extra acknowledgements as its log
-// grows. The more positions callers requested during the previous request, the more extra acknowledgements the
-// next one asks for.
+// requestLoop keeps asking a node to acknowledge commits for as long as callers need that. Each request also
+// lets the node acknowledge a number of future commits as they arrive, which saves round trips. That number
+// adapts to the demand during the previous request.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -386,17 +398,20 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 // covers all databases, so a database that keeps failing would otherwise impose a long delay on the others.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits how many more times a voter responds to one request as its log grows. These extra
-// acknowledgements save round trips, but are wasted if no caller waits for the later commits.
+// maxStreamedAcks limits the extra responses to one request for acknowledgements. After a voter has
+// acknowledged the requested commits, it can acknowledge newer ones without being asked again. That saves round
+// trips, but is wasted if no caller waits for those commits.
 const maxStreamedAcks = 64
 
 // requestTimeout limits one request to a voter. After the timeout, a lagging voter gets a new request with
 // the latest positions that callers need.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node is known to have all confirmed commits on disk. A commit is confirmed once Wait
-// has succeeded for it. Unregistered databases are ignored. If the node is behind, Holds starts requesting
-// acknowledgements from it. Canceling the term context stops the requests.
+// Holds reports whether a node is known to have on disk every commit that [Barrier.Wait] has reported as
+// durable. It ignores databases that are no longer replicated.
+//
+// If the node seems to be behind, Holds asks it for acknowledgements in the background, so that a later call
+// can succeed. Canceling the context stops those requests.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -422,9 +437,9 @@ func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 type Majority struct {
 	TXIDs  map[string]walstream.TXID
 	voters []string
-	// changed is the Barrier's notification channel at the time this Majority was computed. The Barrier
-	// replaces the channel whenever a position advances, so a different channel means that this Majority may be
-	// out of date.
+	// changed is used to detect that this cached result is stale. It is a copy of Barrier.changed, a channel
+	// that is replaced whenever a node acknowledges new commits. If the two channels differ, the TXIDs must be
+	// recomputed.
 	changed chan struct{}
 }
 

@@ -17,12 +17,14 @@ import (
 
 // fakeVoters simulates a barrier's voters. They acknowledge every request unless they are marked dead.
 type fakeVoters struct {
-	mu      sync.Mutex
-	ids     []string
-	dead    map[string]bool
-	calls   []map[string]walstream.Position
-	gate    chan struct{} // if set, requests block until it is closed
-	deposed bool          // If set, list returns false, as it does once a later Raft leader may have changed the voters.
+	mu    sync.Mutex
+	ids   []string
+	dead  map[string]bool
+	calls []map[string]walstream.Position
+	gate  chan struct{} // if set, requests block until it is closed
+	// deposed simulates the loss of Raft leadership. If it is set, the list of voters is reported as no longer
+	// valid.
+	deposed bool
 }
 
 func (v *fakeVoters) list() ([]string, bool) {
@@ -133,8 +135,8 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// The barrier sends one request for all positions that callers ask for while a voter is not ready. This
-// batching matters when the voter is the archive, because an object store may accept only one write per second.
+// Commits that pile up while a voter is not ready are all sent to it in one request. This batching matters when
+// the voter is the archive, because an object store may accept only one write per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fakeVoters{ids: []string{"n1", "n2"}}
@@ -191,8 +193,8 @@ func TestBarrierSharesCalls(t *testing.T) {
 	}
 }
 
-// A deposed primary confirms no commit as durable. Once the voter list belongs to a later Raft term, Wait fails
-// even for a position that all voters have on disk.
+// A deposed primary confirms no commit as durable. Once Raft has moved to a later term, the set of voters may
+// have changed. Wait must then fail even for a position that all known voters have on disk.
 func TestBarrierEndsWithItsTerm(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -245,9 +247,9 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// A voter can acknowledge several successive commits in response to one request, so later Wait calls need no
-// request of their own. While Wait calls keep coming, each request asks for more acknowledgements than the
-// last. When the calls stop, so do the requests.
+// A voter can acknowledge several successive commits in response to one request, which saves round trips. Each
+// request says how many extra acknowledgements the voter may send. Under steady demand, that allowance doubles
+// from one request to the next. When the demand stops, so do the requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -275,8 +277,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		// Steps 1 and up of the loop below send the extra acknowledgements that the request allows. If the
-		// request names positions, an additional step 0 acknowledges those first.
+		// Play the voter. Iteration 0 acknowledges the commit that the request asked about, and is skipped if
+		// there is none. Each later iteration acknowledges one new commit, until the request's allowance is
+		// used up.
 		first := 1
 		if len(c.positions) > 0 {
 			first = 0
@@ -302,9 +305,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 	}
 }
 
-// The barrier asks only as many voters as a quorum needs. If one is slow, the barrier asks another and prefers
-// it from then on. Calling [Barrier.Holds] for the slow voter makes the barrier request that voter's missing
-// acknowledgements.
+// The primary asks only as many voters to acknowledge a commit as a quorum needs. If one is slow, the primary
+// asks another and prefers it from then on. The slow voter is asked again when a caller checks whether it has
+// caught up.
 func TestBarrierChoosesVoters(t *testing.T) { synctest.Test(t, testBarrierChoosesVoters) }
 
 func testBarrierChoosesVoters(t *testing.T) {
@@ -352,8 +355,8 @@ func testBarrierChoosesVoters(t *testing.T) {
 		t.Errorf("the other one was asked after %v, want %v", took, lateAfter)
 	}
 	for range 5 {
-		// After a slow response the barrier briefly asks every voter. Wait until it is back to asking just
-		// enough for a quorum.
+		// After a slow acknowledgement, the primary briefly sends its requests to every voter. Wait until it is
+		// back to asking just enough voters for a quorum.
 		time.Sleep(4 * lateAfter)
 		if took, _ := syncs(1); took != 0 {
 			t.Errorf("a sync took %v: it waited for the late one first", took)

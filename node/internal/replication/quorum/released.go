@@ -15,7 +15,8 @@ const (
 	// methodDurable asks a voter to acknowledge positions to the primary of an epoch. The response is a plain
 	// map of positions.
 	methodDurable = "node.durable"
-	// methodReach waits until a node has the given positions on disk, without checking the sender's epoch.
+	// methodReach is the RPC that asks a node to respond once it has the given positions on disk. A switchover
+	// uses it to wait for the next primary to catch up. The request carries no epoch.
 	methodReach = "node.reach"
 )
 
@@ -42,7 +43,8 @@ func queryReleased(ctx context.Context, c Caller, node string, q Request, each f
 		func(have map[string]walstream.Position) Response { return Response{Positions: have} })
 }
 
-// handleReleased registers the RPCs that nodes of earlier releases call.
+// handleReleased registers handlers for the legacy RPCs, so that nodes running an earlier release can still
+// query this node.
 func (a *Responder) handleReleased(server *rpc.Server) {
 	await := func(ctx context.Context, from string, body []byte) (any, error) {
 		var r awaitRequest

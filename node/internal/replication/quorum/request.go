@@ -14,14 +14,15 @@ const Method = "node.positions"
 
 // Request asks a node up to which position it has each database's log on disk.
 type Request struct {
-	// Epoch is the epoch of the primary that relies on the response, or 0 if none does. If it is not 0, a node
-	// that has promised a higher epoch to a candidate rejects the request.
+	// Epoch is the sender's epoch if the sender is a primary that will count the response as an acknowledgement
+	// of its commits. Otherwise it is 0. A node that has promised to support a candidate in a higher epoch
+	// rejects a request with a nonzero Epoch.
 	Epoch uint64 `json:"epoch"`
-	// Await delays the first response until the logs have reached these positions. That response lists only
-	// these databases.
+	// Await asks the node not to respond until it has these positions on disk. It is keyed by database, and the
+	// response covers only these databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
-	// More asks the node to keep responding each time a log grows, up to this many times and for at most one
-	// second.
+	// More allows the node to send this many extra responses, which acknowledge newer commits as they arrive.
+	// The node stops sending them after one second.
 	More int `json:"more,omitempty"`
 	// Survey requests the node's [Inventory] instead of its log positions. This works even if the node's disk
 	// is not writable.
@@ -35,8 +36,8 @@ type Request struct {
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	// Synced holds the TXID that is durable on a quorum, for each database where it changed since the
-	// follower's last response.
+	// Synced tells the follower up to which TXID each database is durable on a quorum. It omits databases whose
+	// TXID has not changed since the follower's last response.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
 	// Silent is set if the external NATS server is failing to deliver the live stream of commits. The follower
 	// should then pull missing transactions immediately.
@@ -46,9 +47,11 @@ type Heartbeat struct {
 	Clock int64 `json:"clock,omitempty"`
 }
 
-// Response reports up to which position a node has each database's log on disk.
+// Response is a node's answer to a [Request]. It normally reports how much of each database's transaction log
+// the node has on disk.
 type Response struct {
-	// Equal is set if the node's positions match the heartbeat's digest. Positions is then empty.
+	// Equal is set if the node is at the same position as the primary in every database. The node can tell from
+	// a hash of those positions in the primary's heartbeat. Positions is then empty.
 	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Clock is the node's time in Unix milliseconds. It is set only in response to a heartbeat.
@@ -65,8 +68,8 @@ type Inventory struct {
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// Used lists the unregistered databases for which the node has a writable file, which applications may have
-	// changed since the database was unregistered. Earlier versions omit it.
+	// Used lists the databases that were removed from replication and have a writable file on this node.
+	// Applications may have changed those files since the removal. Earlier versions omit the field.
 	Used []string `json:"used,omitempty"`
 }
 
@@ -82,9 +85,9 @@ type Caller interface {
 	CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error
 }
 
-// Query sends q to a node and returns its response. It falls back to the RPCs of earlier releases if
-// necessary. If q.More is positive, the node streams responses, and Query passes them to the callback as
-// they arrive. The callback must not block.
+// Query sends q to a node and returns its response. It falls back to the RPCs of earlier releases if necessary.
+// A request can ask for a stream of responses; Query then passes them to the callback as they arrive. The
+// callback must not block.
 func Query(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
 	resp, err := call(ctx, c, node, Method, q, each, func(a Response) Response { return a })
 	if rpc.Code(err) == rpc.CodeUnknownMethod {
@@ -93,8 +96,9 @@ func Query(ctx context.Context, c Caller, node string, q Request, each func(Resp
 	return resp, err
 }
 
-// call calls a method whose responses have type T. It skips a streamed response that cannot be decoded,
-// since later acknowledgements supersede it.
+// call sends an RPC whose responses have type T. If the node streams several responses, call skips any that
+// cannot be decoded. That is safe, because a skipped response only delays the news that a commit is on the
+// node's disk.
 func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Response),
 	read func(T) Response) (Response, error) {
 	var last *T

@@ -16,16 +16,15 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat lets a follower compare its log positions with those in the primary's heartbeat. It is called
-	// as soon as a heartbeat arrives, and returns nil if this node does not follow the sender in that epoch.
-	// Otherwise it returns the comparison function. The Responder flushes the log and then calls that function
-	// with this node's positions.
+	// OnHeartbeat is called as soon as a heartbeat arrives. If the sender is this node's current primary and
+	// the epoch matches, it returns a function; otherwise it returns nil. The Responder flushes the log and
+	// then passes this node's positions to that function, which checks whether the node is behind the primary.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }
 
-// streamTimeout limits how long a node keeps streaming acknowledgements after its first response to a request
-// that sets [Request.More].
+// streamTimeout limits how long a node keeps one request open to acknowledge newer commits as they arrive. It
+// counts from the node's first response.
 const streamTimeout = time.Second
 
 // Handle registers the RPC methods with server, including those that earlier releases call.
@@ -42,8 +41,8 @@ func (a *Responder) handle(ctx context.Context, from string, body []byte) (any, 
 	return a.respond(ctx, from, q, func(a Response) any { return a })
 }
 
-// respond returns the response to q, or a stream of responses if q.More is positive. The form function converts
-// each response to the caller's wire format.
+// respond returns the response to q, or a stream of responses if q asks for one. The last argument converts
+// each response to the wire format that the sender expects.
 func (a *Responder) respond(ctx context.Context, from string, q Request, form func(Response) any) (any, error) {
 	if q.More <= 0 {
 		resp, err := a.firstResponse(ctx, from, q)
@@ -68,10 +67,11 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 	}), nil
 }
 
-// firstResponse returns the first response to the request q. A request for the node's inventory (q.Survey) is
-// answered immediately. A heartbeat gets an empty response unless this node follows its sender. Otherwise
-// firstResponse waits until the log has reached the positions in q.Await, flushes the log, and reports the
-// positions that are on disk.
+// firstResponse builds the initial response to q. Normally it waits until this node has the requested commits,
+// flushes the log, and reports the positions that are on disk.
+//
+// Two requests are answered immediately instead. A request for the list of this node's files gets that list. A
+// heartbeat from a primary that this node does not follow gets an empty response.
 func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (Response, error) {
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
@@ -104,12 +104,12 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	return resp, err
 }
 
-// acknowledge returns the durable positions of the named databases, or of all databases for a heartbeat. The
-// caller has already synced the log.
+// acknowledge builds a response that lists this node's durable positions in the named databases. A response to
+// a heartbeat covers all databases. The caller has already synced the log.
 //
-// During an election, a node promises a candidate to reject lower epochs. From then on it must not acknowledge
-// anything to the old primary. [dbfile.Gate] is the lock that enforces this promise. acknowledge checks q.Epoch
-// there and holds the lock while it reads the positions, so that no promise can complete in between.
+// During an election, a node promises a candidate to stop acknowledging commits to the old primary. If q comes
+// from such a primary, acknowledge fails. It holds [dbfile.Gate] while it reads the positions, so that the node
+// cannot make that promise in the meantime.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

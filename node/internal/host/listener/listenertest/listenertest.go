@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// timeout is the deadline for each connection that CheckLimit opens. It is shorter than the time for which the
-// tested servers wait for a request. If a server closes an idle connection sooner, its connection limit must be
-// the cause.
+// timeout is the deadline for each connection that CheckLimit opens. It must be shorter than the tested
+// server's own idle timeout. Otherwise a connection that was closed for being idle would look as if it had hit
+// the connection limit.
 const timeout = 8 * time.Second
 
 // CheckLimit opens 3*maxConns idle connections to the plain HTTP server at address. It fails the test
