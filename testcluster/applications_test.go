@@ -42,9 +42,9 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension describes the test program for PHP's PDO. It does not load the SQLite extension lsnode.so,
-// which makes open connections writable after a failover. The program can still write after a failover, because
-// it opens a new connection for each request.
+// withoutExtension describes the test program for PHP's PDO, which does not load the SQLite extension
+// lsnode.so. Without the extension, a connection opened on a follower stays read-only after the node becomes
+// primary. This program can write anyway, because it opens a new connection for each request.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
@@ -163,10 +163,10 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause mirrors REOPEN_PAUSE in the SQLite extension lsnode.so. After a promotion, the extension reopens
-// read-only connections for writing. For transactions that begin with a read, it leaves at least this much time
-// between attempts. Tests sleep longer than this after a failover, so that the next transaction triggers an
-// attempt.
+// reopenPause mirrors REOPEN_PAUSE in the SQLite extension lsnode.so. When a node becomes primary, the
+// extension makes read-only connections writable by reopening them. A read in a transaction triggers a reopen
+// at most once per reopenPause. Tests sleep longer than this after a failover, so that their next transaction
+// is sure to trigger one.
 const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs that use n's database can write while n is primary, and get a

@@ -58,8 +58,9 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	// Compaction merges archived commits, so a restore may stop short of its target. The last commit before a
-	// snapshot or a switchover remains a restore point. Collect the numbers of those commits.
+	// Compaction merges archived commits, so a restore may end at an earlier commit than requested. The last
+	// commit before a snapshot or a switchover can always be restored exactly. Record how many commits the test
+	// has made at each of those points.
 	sure := []int{s.count()}
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
@@ -94,10 +95,12 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint runs a point-in-time restore with args, verifies the rows, and returns the number of the
-// restored commit. The int argument is the number of the target commit. The int slice holds the numbers of
-// commits that are known restore points. The restore must not go past the target, and must reach every known
-// restore point before the target.
+// restoreToPoint runs a point-in-time restore with args and verifies the rows. Commits are numbered in the
+// order in which the test made them, and the result is the number of the last commit restored.
+//
+// The restore must not go past the target commit. It may end earlier, because the archive merges commits. The
+// slice lists commits that are known to be exactly restorable, and the restore must include those that precede
+// the target.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

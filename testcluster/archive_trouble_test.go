@@ -62,8 +62,8 @@ func TestArchiveServerInTrouble(t *testing.T) {
 				})
 				a.must(err)
 			}
-			// Commits must not wait for the archive. The writer has finished, so if archiving is failing, the
-			// status must count all of its commits as not yet archived.
+			// Commits must not wait for the archive, so the writer has finished even if every upload failed. In
+			// that case, the status must show all of its commits as waiting to be archived.
 			if s := a.status(primary).Archived(testcluster.DatabaseName); tt.says != "" && (s.Backlog < commits || s.BacklogBytes == 0 || s.BacklogSeconds == 0) {
 				t.Errorf("the backlog does not show: %+v", s)
 			}

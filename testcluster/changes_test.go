@@ -112,8 +112,9 @@ func TestRowChangesOfRollback(t *testing.T) {
 	written()
 	point := a.waitArchived(primary)
 	written()
-	// The next step takes the primary's position from its status, which can lag behind the latest commits.
-	// Waiting for the archive includes a sync request, which brings that position up to date.
+	// The next step reads the primary's position from its status, which can lag behind the latest commits.
+	// waitArchived is called here for a side effect: it makes the primary process all commits so far, which
+	// updates that position.
 	a.waitArchived(primary)
 	caughtUp(1)
 	before := len(reader.Events)

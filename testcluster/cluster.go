@@ -295,11 +295,11 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits for a failover and returns the new primary. The writers map holds the application that tries to
-// write on each node. A node counts as the new primary once its application has committed later than the given
-// [app.Clock] time. The old primary, which may be nil, is ignored.
+// Heir waits for a failover and returns the new primary. Each node has an application in the writers map that
+// keeps trying to write. The new primary is the node whose application commits after the given [app.Clock]
+// time. The old primary, which may be nil, is ignored.
 //
-// Heir also returns the time of that application's first commit since its last rejected write or restart.
+// Heir also returns the time at which that application's writes began to succeed.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {

@@ -154,8 +154,8 @@ func TestDamageIsRepaired(t *testing.T) {
 		reader := w.startAccountReader(n)
 		for i, damage := range damages {
 			if n == w.primary() && i == 3 {
-				// Skip damages[3], which clears the read-only marker in the header: the primary's file has no
-				// such marker.
+				// Skip the kind of damage that clears the read-only flag in the database header. Only replicas
+				// have that flag set.
 				continue
 			}
 			w.checkpoint(n)

@@ -26,11 +26,11 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// base holds the paths of files in which earlier writers recorded their commits. TestDisaster sets it each
-	// time it destroys all nodes. Every commit in these files is known to be archived.
+	// base lists the commits made before the test last destroyed all nodes, as paths of files in which the
+	// test's writers logged them. All of these commits are known to be in the archive.
 	base []string
-	// before is the number of leading entries in world.records, the writers' commit record files, that date
-	// from before TestDisaster last destroyed all nodes.
+	// before is how many commit log files the test's writers had created when the test last destroyed all
+	// nodes. Later entries in world.records belong to the restored cluster.
 	before int
 }
 
@@ -128,10 +128,9 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords returns the paths of files that list commits known to be in the archive. Each test writer
-// records its commits in a file. archivedRecords copies those files and then waits until the archive has caught
-// up. If the test has destroyed and restored the cluster, the earlier writers are represented by the copies in
-// a.base.
+// archivedRecords returns files that list commits known to be in the archive. Each test writer logs its commits
+// to a file. archivedRecords copies those files as they are now, and then waits until the archive has caught
+// up. For writers that ran before the cluster was last destroyed, it returns the copies made back then.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -340,8 +339,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// Taking over an archive is permanent: the new owner can later be rebuilt from the archive without
-	// --adopt-archive.
+	// The second cluster has adopted the archive, and that must be permanent. Save its token, destroy its node,
+	// and check that the node restores from the archive without --adopt-archive.
 	a.saveToken(other)
 	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args
@@ -352,8 +351,9 @@ func TestForeignArchive(t *testing.T) {
 }
 
 // TestRestoreIsCutOff checks that an interrupted restore never leaves a partial database. It repeatedly kills a
-// node that is restoring from the archive, alternately when the download starts and at a random time. After
-// each kill the database must be either absent or complete, and the restore must eventually finish.
+// node that is restoring from the archive. Half of the kills come as the download starts, and the others at
+// random times. After each kill the database must be either absent or complete, and the restore must eventually
+// finish.
 func TestRestoreIsCutOff(t *testing.T) {
 	t.Parallel()
 	a := newArchived(t, 4*time.Minute, testcluster.Options{Size: 1, Args: calm})

@@ -335,8 +335,8 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(0, "", "CREATE TABLE t(x)")
 	c.want(0, "primary "+n.Name, "SELECT lsnode_role(), lsnode_primary()")
 
-	// forked receives the two results of an INSERT in a forked child process: on a new connection, and on the
-	// inherited one.
+	// A forked child process runs the INSERT twice: on a new connection, and on the connection inherited from
+	// its parent. Both must succeed.
 	var forked []result
 	c.send(0, "fork INSERT INTO t VALUES(1)")
 	c.receive(&forked)
@@ -345,7 +345,8 @@ func TestExtensionConnections(t *testing.T) {
 	}
 	c.want(0, "3", "INSERT INTO t VALUES(1)", "SELECT count(*) FROM t")
 
-	// The node has no archive, so the extension reports this error for a commit that waits for the archive.
+	// The next commits ask to wait for the archive, but this node has none. The extension reports such an
+	// unconfirmed commit as SQLITE_WARNING, which is code 28 with the generic text "warning message".
 	const fails = "error 28: warning message"
 	c.want(1, fails, "SELECT lsnode_commit_waits('archive')", "INSERT INTO t VALUES(1)")
 	c.want(1, fails, "BEGIN", "INSERT INTO t VALUES(2)", "COMMIT")
@@ -355,18 +356,20 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // reading the error does not clear it
 	c.want(1, "error 1: no such table: none", "INSERT INTO none VALUES(1)")
 	c.want(1, "error 1: no such savepoint: none", "BEGIN", "RELEASE none")
-	// A new transaction has started since the last failed wait for the archive, so lsnode_error no longer
-	// reports that failure.
+	// lsnode_error explains why a commit could not be confirmed, but only until the next transaction starts.
+	// The BEGIN above has therefore cleared it.
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	// This commit waits for the archive again, because lsnode_transaction_waits affects only one transaction.
+	// The earlier transactions turned off waiting only for themselves. This commit waits for the archive again,
+	// and so returns an error, because the node has no archive.
 	c.want(1, fails, "INSERT INTO t VALUES(5)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	// A commit to an attached, replicated database also waits for the archive, and so returns the same error.
+	// The connection's wait setting also applies to an attached database that lsnode replicates. This commit
+	// waits for the archive and returns an error, because the node has no archive.
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 
@@ -383,8 +386,8 @@ func TestExtensionConnections(t *testing.T) {
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
 	c.want(1, "", "INSERT INTO t VALUES(7)") // The commit blocks until the restarted node confirms it.
-	// lsnode_sync must return a bookmark (a commit identifier). That confirms all earlier commits on this
-	// connection, including the one made while the node was down.
+	// lsnode_sync must succeed and return a commit identifier. Success means that a quorum has all of this
+	// connection's earlier commits, including the one made while the node was down.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}

@@ -153,8 +153,8 @@ func (f *smallDiskCluster) followerDatabaseFull() {
 	f.must(disk.Fill(f.rng.Int64N(64 << 10)))
 	f.waitDiskFull(f.follower)
 	f.waitMore(f.bank, 100)
-	// A sync request (a wait until a quorum has all earlier commits) still succeeds. It needs the commits only
-	// in the nodes' logs, which are not on the full disk.
+	// The disk with the follower's database file is full, but waiting for a quorum must still succeed. A quorum
+	// needs the commits only in the nodes' transaction logs, which are on another disk.
 	f.mustSync(f.primary, 20*time.Second, http.StatusOK)
 	f.waitReads()
 	f.checkRecovery(disk)

@@ -131,7 +131,8 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	// Keep writing for longer than a primary's initial lease lasts in a cluster with several voters.
+	// With several voters, the guard would make the database read-only when the suspended primary's lease
+	// expired. Keep writing beyond that time, to show that this does not happen with one voter.
 	w.waitMore(bank, 300)
 	w.must(n.Cont())
 	n.Kill()

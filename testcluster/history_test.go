@@ -107,7 +107,8 @@ func TestHistory(t *testing.T) {
 		t.Errorf("the last contact was at %v; it was primary from %v on", contact, switched)
 	}
 	checkOutage(t, f)
-	// The old primary rejoins and saves any commits that it had not replicated in its quarantine directory.
+	// The old primary rejoins. If it has commits that never reached the other nodes, it moves them to its
+	// quarantine directory.
 	w.must(w.StartNode(second))
 	_, err = second.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 	w.must(err)

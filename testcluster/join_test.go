@@ -143,7 +143,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	peers, token := n.Peers, n.TokenFile
 	n.Kill()
 	w.must(os.RemoveAll(n.DataDir))
-	n.Peers, n.TokenFile = nil, "" // start with "run" instead of "join"
+	// Without peers to join, the test harness starts the node with "lsnode run" instead of "lsnode join".
+	n.Peers, n.TokenFile = nil, ""
 	w.must(n.Start())
 	for output := ""; !strings.Contains(output, "join") || !strings.Contains(output, "release"); time.Sleep(10 * time.Millisecond) {
 		output = n.LogTail(4 << 10)

@@ -11,7 +11,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// extra is the name of a database that is registered while the cluster runs.
+// extra is the name of a second database, which tests add to a running cluster for replication.
 const extra = "extra"
 
 // items returns the number of rows in the item table of the database at path.

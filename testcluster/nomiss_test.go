@@ -68,8 +68,8 @@ func TestNoCommitMissedOfManyWriters(t *testing.T) {
 }
 
 // TestApplicationCheckpoints checks that the application's FULL, RESTART and TRUNCATE checkpoints finish
-// quickly and do not block its writers for long. To allow for a slow machine, the limit for the slowest
-// operation depends on a run of the same workload without lsnode.
+// quickly and do not block its writers for long. To allow for a slow machine, it first runs the same workload
+// without lsnode. With lsnode, the slowest operation may take twice as long, plus half a second.
 func TestApplicationCheckpoints(t *testing.T) {
 	if !long() {
 		t.Skip("it compares times")

@@ -125,10 +125,10 @@ func (p *powerCluster) boot(hosts ...*testcluster.Host) (early []*app.Child) {
 	return early
 }
 
-// check compares all replicas with each other and with the commits that the writers recorded. Commits marked as
-// having to survive a power failure must be in the database. Any other commit must be in the database or saved
-// in a node's quarantine directory. The exception is a writer whose host lost power, which may lose its last
-// commits.
+// check verifies that all replicas are equal and that no commit has disappeared without good reason. A commit
+// that the test marked as durable must be in the database. Any other commit may instead be in a node's
+// quarantine directory. A commit may vanish entirely only if its host lost power and no later commit by the
+// same writer survived.
 func (p *powerCluster) check() {
 	p.t.Helper()
 	p.must(p.WaitSettled(p.ctx))
@@ -149,8 +149,8 @@ func (p *powerCluster) check() {
 	}
 	rows, err := oracle.Rows(p.ctx, path)
 	p.must(err)
-	// newest maps each writer's ID to the sequence number of its last surviving commit, in the database or in a
-	// quarantine directory.
+	// newest maps each writer's ID to the sequence number of its last surviving commit. A commit survives if it
+	// is in the database or in a quarantined copy.
 	newest := map[int64]int64{}
 	for k := range rows {
 		newest[k.Worker] = max(newest[k.Worker], k.Seq)
@@ -202,17 +202,15 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	return all
 }
 
-// checkQuarantineEntry checks that a database file saved in a node's quarantine directory has at least as many
-// commits as the node had logged. It also updates the newest map, which holds each writer's last surviving
-// commit, from the file's rows.
+// checkQuarantineEntry checks that a database copy in a node's quarantine directory contains every commit that
+// the node had logged. It also records each writer's last commit in that copy in the newest map.
 //
-// e.To holds the epoch and transaction ID (TXID) of the last logged commit. In this test, each transaction adds
-// at least one row, except for the first transaction of each epoch. The minimum row count is therefore the TXID
-// minus the epoch number.
+// The check counts rows. In this test, every transaction adds a row, except the first one of each epoch. For
+// example, a node that had logged transaction 100 in epoch 3 must have at least 97 rows.
 //
-// The row count is checked only if all nodes are voters. The check is also skipped if e.From equals e.To. Such
-// a file was saved as the power failure left it, before the log was replayed, so it may be behind the log
-// although nothing was lost.
+// The count is skipped if the cluster has nonvoters, or if the cluster has all of the node's logged commits. In
+// the latter case the file was saved just as the power failure left it, so it may lag behind the log although
+// nothing was lost.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -228,8 +226,9 @@ func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]
 	}
 }
 
-// primaryFails cuts the primary's power. Another node takes over. The old primary then boots with a file
-// that may be behind or ahead of its log, and must rejoin.
+// primaryFails cuts the primary's power and lets another node take over. The old primary then boots and must
+// rejoin. Unflushed writes are lost, so its database file may have more or fewer commits than lsnode's
+// transaction log on that host.
 func (p *powerCluster) primaryFails() {
 	old := p.primary()
 	bank, worker, sealed := p.load(old)
@@ -294,12 +293,13 @@ func (p *powerCluster) allFail() {
 	p.finish(early...)
 }
 
-// TestPowerFails checks which commits survive a power failure on the primary, on a follower or on all hosts.
-// The application commits without fsync. A commit must survive if the primary confirmed that a quorum has it on
-// disk. It must also survive if the test read it from a primary that kept its power.
+// TestPowerFails checks which commits survive when the primary, a follower or all hosts lose power. The
+// application commits without fsync, so recent commits may be lost. Two kinds of commit must survive:
+//   - commits that a quorum has confirmed
+//   - commits that were visible on a primary that did not lose power
 //
-// If a node had logged a commit that the cluster lost, the node must save that commit in its quarantine
-// directory. That holds even if the power failure removed the commit from the node's database file.
+// If the cluster loses a commit that one node has in its transaction log, that node must save the commit in its
+// quarantine directory. That holds even if the commit is missing from the node's database file.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})

@@ -19,7 +19,8 @@ import (
 //	p1 ─▶ queue ─┬▶ p2
 //	             └▶ p3      and likewise from each port to all others
 type relay struct {
-	ports []*os.File // packet sockets, one for each port
+	// ports holds one packet socket for each host's virtual network link.
+	ports []*os.File
 	delay time.Duration
 	wg    sync.WaitGroup
 }
@@ -119,7 +120,8 @@ func (r *relay) send(i int, queue <-chan delayedFrame) {
 	}
 }
 
-// close stops the relay. Queued frames are discarded, but close waits until the last one is due.
+// close stops the relay and drops the frames that are still queued. It blocks until the simulated delay of
+// those frames has elapsed, because the forwarding goroutines sleep until then.
 func (r *relay) close() error {
 	var errs []error
 	for _, port := range r.ports {
@@ -130,8 +132,8 @@ func (r *relay) close() error {
 }
 
 // Slow delays every packet between hosts by the given duration, plus up to 25% of jitter, until
-// [Network.Quicken] is called. In the meantime the hosts are detached from the bridge, so they cannot reach
-// [HubAddress].
+// [Network.Quicken] is called. To do so, it replaces the network's Linux bridge with a relay that connects only
+// the hosts. Shared services at [HubAddress] are unreachable in the meantime.
 func (n *Network) Slow(delay time.Duration) error {
 	if n.relay != nil {
 		return errors.New("slow network: it is slow already")

@@ -28,9 +28,9 @@ const (
 	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long the primary's proxy delays a response. During that time the proxy determines the
-// database positions to report to the client. For a write with Rules.Sync set, it also waits until a quorum has
-// the commits.
+// markTimeout limits how long the primary's proxy holds back a response to find out which commits it may
+// reflect. The client is told about those commits, so that its later reads include them. The limit also covers
+// the optional wait for a quorum after a write.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.
@@ -81,9 +81,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// The write request now counts as in flight, so check again that this node still accepts writes. A
-		// switchover stops new writes and then waits for those in flight (Proxy.Settle). Without this check, a
-		// write could start after that wait has ended.
+		// A switchover first stops accepting writes, and then waits for the writes in flight. It may have
+		// finished that wait just before this write was counted. So check again that this node still accepts
+		// writes.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}

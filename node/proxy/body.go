@@ -65,8 +65,9 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		// The body has outgrown the buffer, and readers with an offset below maxReplay now fail with
-		// errBodyGone. This reader has missed no bytes, so raise its offset to let it continue.
+		// The request body is now too large to buffer for a retry. Readers that are behind can no longer catch
+		// up, and are recognized by an offset below maxReplay. This reader has missed nothing, so move its
+		// offset up to that threshold.
 		r.off = maxReplay
 	} else {
 		b.buf = append(b.buf, p[:n]...)

@@ -38,7 +38,9 @@ func TestHalfClosedClient(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(rw http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadAll(r.Body)
-			select { // delay the response, so that a wrongful cancellation by the proxy has time to happen
+			// Respond slowly. If the proxy mistakes the client's half-close for a disconnect, it then has time
+			// to cancel this request, and the test fails.
+			select {
 			case <-r.Context().Done():
 			case <-time.After(50 * time.Millisecond):
 			}

@@ -7,8 +7,9 @@ import (
 )
 
 var (
-	// ErrLost is wrapped by [Cluster.Reach] if this node cannot wait for a commit that the client has seen.
-	// Either the commit was lost, for example in a failover, or its database is unknown on this node.
+	// ErrLost means that a client has seen a commit that this node cannot provide by waiting. The commit was
+	// lost, for example in a failover, or its database is unknown on this node. [Cluster.Reach] wraps this
+	// error.
 	ErrLost = errors.New("the commit of the client's bookmark was lost in a failover or recovery")
 	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
 	ErrDeposed = errors.New("this node is no longer the primary")
@@ -44,9 +45,9 @@ type Cluster interface {
 	// position is not in the cluster's history or its database is unknown here.
 	Reach(ctx context.Context, marks Marks) error
 
-	// Seen returns, for each proxied database, the newest position that a local reader may have seen. On the
-	// primary it also sets Marks.Unknown, because readers there can see a commit before lsnode has read it from
-	// the WAL and assigned it a position.
+	// Seen returns, for each proxied database, the newest position that a local reader may have seen. Readers
+	// on the primary can see a commit before lsnode has assigned it a position. On the primary, the result is
+	// therefore flagged as possibly incomplete.
 	Seen() Marks
 
 	// Committed returns, for each proxied database, a position that includes everything committed before the

@@ -138,7 +138,7 @@ func (c Config) withDefaults() Config {
 // Outcome describes how a request was handled.
 type Outcome string
 
-// The outcomes.
+// The ways in which the proxy can handle an HTTP request.
 const (
 	Local     Outcome = "local"     // the local application responded
 	Forwarded Outcome = "forwarded" // the primary's application responded

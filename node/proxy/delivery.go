@@ -36,18 +36,21 @@ type delivery struct {
 	body  replay
 	began time.Time
 
-	// marksLost is true if the positions that the client sent name an unknown database, or commits that the
-	// cluster has lost. The response then replaces the positions in the client's cookies.
+	// marksLost is true if the client's bookmarks can never be satisfied, because they refer to a lost commit
+	// or an unknown database. The response then replaces the bookmarks in the client's cookies.
 	marksLost bool
-	// appDown is true if the last attempt was a read that failed on this follower's application. The next
-	// attempt then goes to the primary, if there is one.
+	// appDown is true if the proxy has just tried to serve a read from this follower's own application server,
+	// and that attempt failed. The next attempt then goes to the primary, if there is one.
 	appDown    bool
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
 	// writable is this node's epoch if the node was the writable primary when it passed the request to its
 	// application, and otherwise 0.
 	writable uint64
-	before   Marks // local database positions just before the application got the request; only with Rules.Sync
+	// before holds the database positions from just before the application got the request. It shows which
+	// databases a write may have changed. It is set only if the proxy is configured to wait for a quorum after
+	// writes.
+	before Marks
 }
 
 // run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
@@ -93,8 +96,8 @@ func (t *delivery) isPermanent(err error) bool {
 		t.class == passthrough && !errors.Is(err, errDrained)
 }
 
-// try makes one delivery attempt, or returns an error if no node can handle the request now. The request
-// must be sent by sendBy.
+// try makes one attempt to deliver the request to an application, or returns an error if no node can handle it
+// now. The time argument is the deadline for sending the request.
 func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, error) {
 	self, _ := t.p.cfg.Cluster.Self()
 	remotePrimary := view.Primary != "" && view.Primary != self
@@ -123,12 +126,11 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 	return Failed, errNoPrimary
 }
 
-// waitForReplica waits briefly for the local replicas to reach the positions that the client has seen, and
-// reports whether they have. It returns false immediately if those positions are unknown or can never be
-// reached.
+// waitForReplica waits briefly until this node's replicas have every commit that the client has seen, and
+// reports whether they do. It returns false immediately if those commits are unknown or were lost.
 //
-// If another node is primary, the wait lasts up to Rules.Wait. Without such a primary, it lasts up to
-// maxRetryInterval, and the caller retries.
+// If another node is primary, the read can go there instead, so the wait lasts at most the configured time.
+// Otherwise the wait lasts at most one retry interval, and the caller tries again.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

@@ -32,12 +32,14 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody delays a request that another node has forwarded, while the local application is drained for a
-// restart. It delays only requests whose body may be too large for the forwarding proxy to resend. It returns
-// when the drain ends, after Rules.Hold, or when this node is no longer primary.
+// holdLargeBody delays a forwarded request while this node's application is being restarted.
 //
-// A smaller request is not delayed, so the caller refuses it. The forwarding proxy then retries that request,
-// and can send it to a new primary if this node dies.
+// Normally the primary refuses requests during a restart. The forwarding proxy then retries them, and can
+// switch to a new primary if this node dies. A large body cannot be resent, however, so a request that may have
+// one waits here instead.
+//
+// The wait ends when the application is back, when this node is no longer primary, or after the configured hold
+// time.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
 		return

@@ -60,7 +60,9 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	large := strings.Repeat("x", 2*maxReplay)
 	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
 	upload := w.client().async("n3", "POST", "/", large)
-	n.awaitHeld(t, 2) // n1 holds the read and the upload; n2 holds the small write
+	// While the primary's application is paused, requests wait in the proxies. The read and the large upload
+	// wait on the primary, n1. The small write waits on n2, which can resend it.
+	n.awaitHeld(t, 2)
 	w.node("n2").awaitHeld(t, 1)
 	if n.requests() != 0 {
 		t.Error("the drained application received a request")

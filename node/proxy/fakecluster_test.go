@@ -29,7 +29,8 @@ type fakeCluster struct {
 	epoch   uint64
 	changed chan struct{}
 	dead    map[string]bool
-	lost    bool // Reach fails with ErrLost for every bookmark
+	// lost makes every node report that the commits a client has seen were lost in a failover.
+	lost    bool
 	failing error
 }
 
@@ -225,7 +226,9 @@ func (w *fakeCluster) client() *client {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return &client{w: w, jar: jar} // all nodes are on 127.0.0.1, and cookies ignore the port
+	// The client sends the same cookies to every node, because all nodes are on 127.0.0.1 and cookies are not
+	// tied to a port.
+	return &client{w: w, jar: jar}
 }
 
 type testResponse struct {

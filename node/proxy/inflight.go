@@ -13,9 +13,8 @@ type inFlight struct {
 	count int           // guarded by mu
 	idle  chan struct{} // created by wait; closed and cleared when count drops to zero; guarded by mu
 
-	// closed is the number of calls to the close method whose reopen function has not been called yet. While it
-	// is above zero, tryEnter admits no requests. It is incremented with mu held, so that no tryEnter succeeds
-	// after the close method has returned.
+	// closed counts the callers that are currently blocking new requests. While it is above zero, tryEnter
+	// admits none. It is incremented with mu held, so that no request slips in after the increment.
 	closed atomic.Int32
 }
 

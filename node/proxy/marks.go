@@ -13,8 +13,12 @@ import (
 // The header and cookies that carry a client's database positions ([Marks]) in requests and responses.
 const (
 	HeaderBookmark = "Lsnode-Bookmark"
-	CookieBookmark = "Lsnode-Bookmark" // makes a client read its own writes
-	CookieSeen     = "Lsnode-Seen"     // keeps a client's reads from going back in time
+	// CookieBookmark names the cookie that records the database positions after the client's last write. The
+	// proxy serves the client's reads only from a node that has reached them.
+	CookieBookmark = "Lsnode-Bookmark"
+	// CookieSeen names the cookie that records the newest database positions that the client has read. The
+	// proxy uses it to avoid serving the client's next read from an older replica.
+	CookieSeen = "Lsnode-Seen"
 )
 
 // maxMarks is the size limit for the encoded database positions ([Marks]), because browsers reject cookies
@@ -28,13 +32,15 @@ const unknownText = "*"
 // Marks holds, for each database, the newest position that a client has seen. The zero value means that the
 // client has seen nothing.
 type Marks struct {
-	At      map[string]walstream.Position // keyed by database name
-	Unknown bool                          // the client may have seen commits beyond At
+	At map[string]walstream.Position // keyed by database name
+	// Unknown is set if the proxy cannot tell exactly which commits the client has seen. The client's reads
+	// must then go to the primary.
+	Unknown bool
 }
 
-// String encodes the database positions as "NAME=BOOKMARK&…", sorted by database name, where BOOKMARK is a
-// position in text form. The result needs no quoting in a header or cookie. It is "*" if m.Unknown is set or
-// the text would be too long.
+// String encodes how far a client has seen each database, as "NAME=BOOKMARK&…" sorted by name. Each BOOKMARK is
+// a position in text form. The result needs no quoting in a header or cookie. It is "*" if the positions are
+// unknown or the text would be too long.
 func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
@@ -85,7 +91,8 @@ func ParseMarks(text, sole string) (Marks, error) {
 	return m, nil
 }
 
-// merge returns the newer position of m and o for each database.
+// merge combines two records of the commits that a client has seen. For each database, it keeps the newer of
+// the two positions.
 func (m Marks) merge(o Marks) Marks {
 	all := Marks{At: map[string]walstream.Position{}, Unknown: m.Unknown || o.Unknown}
 	for _, from := range []Marks{m, o} {

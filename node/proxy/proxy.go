@@ -125,7 +125,9 @@ const (
 	read        class = iota // a read that any node can serve once it has the commits that the client has seen
 	primaryRead              // a read that must go to the primary
 	write                    // may write, so it must go to the primary
-	passthrough              // uses no database, so it is handled locally
+	// passthrough is a request for a path that is configured as not using any database. The local application
+	// handles it on every node.
+	passthrough
 )
 
 // classify returns the class of a request, based on its path and method.

@@ -94,7 +94,8 @@ func TestReadWaitsForCopy(t *testing.T) {
 	(<-done).want(t, 200, "n2 reads 2")
 }
 
-// A client without cookies can state which commits it has seen in the Lsnode-Bookmark header instead.
+// A client that does not use cookies can still read its own writes, by sending the Lsnode-Bookmark header from
+// an earlier response.
 func TestBookmarkHeader(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	mark := w.client().do("n1", "POST", "/", "").header.Get(HeaderBookmark)
@@ -109,8 +110,8 @@ func TestBookmarkHeader(t *testing.T) {
 	w.client().send(r).want(t, 400, "not a bookmark")
 }
 
-// If a commit that a client has seen was lost in a failover, the client's next read goes to the primary. The
-// response replaces both cookies that record the client's database positions, Lsnode-Bookmark and Lsnode-Seen.
+// The proxy uses cookies to track which commits a client has written and read. If such a commit was lost in a
+// failover, the client's next read goes to the primary, and the response resets those cookies.
 func TestLostBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	c := w.client()
@@ -270,8 +271,9 @@ func TestFailureIsPassedOn(t *testing.T) {
 	}
 }
 
-// If the primary cannot determine which commit a write produced, the client's reads go to the primary. They
-// return to the follower once a response has given the client an exact database position.
+// After a write, the proxy normally tells the client which commit to expect, so that an up-to-date follower can
+// serve its reads. If the proxy cannot identify that commit, it sends the client's reads to the primary.
+// Followers serve the client again once a later response has identified a commit.
 func TestUnknownBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	w.failing = errors.New("the disk is full")
@@ -288,7 +290,8 @@ func TestSync(t *testing.T) {
 	w := newFakeCluster(t, Rules{Sync: true}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2") // commits nothing, so it must not cause a sync
+	// This request commits nothing, so the proxy must not wait for a quorum a second time.
+	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2")
 	if got := w.node("n1").syncs; got != 1 {
 		t.Errorf("synced %d times", got)
 	}

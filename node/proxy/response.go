@@ -16,9 +16,9 @@ func withHost(u *url.URL, host string) *url.URL {
 	return &to
 }
 
-// processResponse prepares a response for the client or the forwarding proxy. Unless the path uses no database,
-// it adds the database positions that the response may reflect (the Lsnode-Bookmark header). If processResponse
-// returns an error, the response is discarded.
+// processResponse prepares an application's response for the client or the forwarding proxy. It adds a bookmark
+// header, which identifies the newest commits that the application may have seen. Paths that are configured as
+// not using a database get no bookmark. If processResponse returns an error, the response is discarded.
 func (t *delivery) processResponse(resp *http.Response) error {
 	local := resp.Request.URL.Host == applicationHost
 	var marks Marks
@@ -68,8 +68,9 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	// The client's cookies record which commits it has seen. Replace the cookies if those commits were lost, or
-	// if the client sent "*" (unknown). Otherwise its reads would keep going to the primary.
+	// The client's cookies record which commits it has seen, and a follower serves its reads only if it has
+	// those commits. If the commits were lost or are unknown, no follower ever qualifies. Replace the cookies
+	// in that case, so that the client's reads can return to the followers.
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
@@ -82,8 +83,9 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	}
 }
 
-// responseMarks returns the database positions that the local application may have seen when it produced
-// its response. For a write with Rules.Sync set, it also waits until the commits are durable on a quorum.
+// responseMarks returns the bookmark for a response from the local application: for each database, the newest
+// commit that the application may have seen. If the proxy is configured to confirm writes, responseMarks also
+// waits until a quorum has the request's commits.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
@@ -97,7 +99,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
 	case err != nil:
-		// The application has handled the write, but lsnode could not determine the position of its commits.
+		// The application has handled the write, but lsnode cannot tell which commits it made. The proxy
+		// therefore cannot know when a follower is fresh enough for this client.
 		t.p.cfg.Logger.Warn("the response to a write has no bookmark; the client's reads go to the primary until it receives one",
 			"error", err)
 		marks = Marks{Unknown: true}
@@ -117,9 +120,9 @@ func (p *Proxy) syncBaseline() Marks {
 	return p.cfg.Cluster.Seen()
 }
 
-// sync waits until a quorum has the commits of a write request on disk. The marks argument holds the database
-// positions after the request. sync skips databases that have not advanced since the request was passed to the
-// application. It fails if marks.Unknown is set.
+// sync waits until a quorum has the commits of a write request on disk. It takes the database positions after
+// the request, and skips databases that did not change during the request. It fails if those positions could
+// not be determined.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)
@@ -137,8 +140,10 @@ func (t *delivery) sync(ctx context.Context, marks Marks) error {
 
 // Kinds of failure that the primary reports to the forwarding proxy in the Lsnode-Failed header.
 const (
-	failedRefused   = "refused"   // the application did not receive the request
-	failedBroken    = "broken"    // the application may have received the request
+	failedRefused = "refused" // the application did not receive the request
+	// failedBroken means that the primary's proxy got no usable response from its application, which may have
+	// received the request.
+	failedBroken    = "broken"
 	failedUncertain = "uncertain" // the application responded, but its commits may be lost
 )
 

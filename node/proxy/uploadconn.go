@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// writeErrorDelay limits how long an uploadConn withholds a write error.
+// writeErrorDelay is how long a failed write of an upload waits before it returns its error. The server may
+// have rejected the upload early, and the delay gives the HTTP transport time to read that response.
 const writeErrorDelay = time.Second
 
 // uploadConn is a connection whose Write delays returning an error until Close is called or writeErrorDelay has

@@ -153,10 +153,11 @@ func contextOr(ctx context.Context, err error) error {
 
 // upstreamConn is an HTTP/1.1 client connection. One request uses it at a time.
 type upstreamConn struct {
-	conn      net.Conn
-	host      string
-	limited   io.LimitedReader // reads conn; its limit applies to the response header
-	in        *bufio.Reader    // buffered reader on top of the limited field
+	conn    net.Conn
+	host    string
+	limited io.LimitedReader // reads conn; its limit applies to the response header
+	// in buffers reads from the connection. It reads through the size limit for response headers.
+	in        *bufio.Reader
 	out       *bufio.Writer
 	idleSince time.Time
 }

@@ -74,8 +74,9 @@ func fetch(t *testing.T, u *upstream, method string) string {
 	return string(body)
 }
 
-// A connection is reused only after a complete, well-formed keep-alive response. The second request never
-// sees any part of the first response, and a write is not sent twice.
+// Each case sends two requests and counts the connections used. The first connection is reused only after a
+// complete, well-formed keep-alive response, so leftover bytes never reach the second request. If the server
+// closes a reused connection without responding, a GET is retried but a POST is not.
 func TestUpstreamConnectionReuse(t *testing.T) {
 	const first, second = "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1", "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n2"
 	for _, tt := range []struct {

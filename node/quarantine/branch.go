@@ -36,14 +36,15 @@ type Branch struct {
 	PageCount uint32 `json:"page_count,omitempty"`
 	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images holds the contents that pages had before the node's history diverged from the cluster's. It covers
-	// the pages listed in the Changed field whose old content was still in the transaction log, and possibly
-	// other pages. It is nil if there are none.
+	// Images holds old page contents, from before the node's history diverged from the cluster's. They come
+	// from the node's transaction log, so some changed pages may be missing, and unchanged pages may be
+	// included. It is nil if there are none.
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch atomically and durably stores b in the quarantine entry with the given ID. The b argument
-// describes the database as it was before the entry's commits.
+// KeepBranch saves the information needed to reconstruct a database as it was before a set of quarantined
+// commits. It writes b atomically and durably to the directory that holds those commits, which is identified by
+// its ID.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -88,9 +89,9 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 // checksum. If it cannot reconstruct the exact state, it returns false and leaves no file at path. If path
 // already exists, it returns an error that wraps [fs.ErrExist].
 //
-// The argument named "now" is the path of a plain copy of the cluster's current database. If a page's old
-// content was not saved in the quarantine entry, BranchPoint takes the page from that copy and assumes that the
-// cluster has not changed it.
+// The old content of some pages may not have been saved. BranchPoint takes those pages from the cluster's
+// current database, in the hope that they have not changed since. The first of the two file paths names a plain
+// copy of that database.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return false, fmt.Errorf("reconstruct the database at the branch point: %s: %w", path, fs.ErrExist)
@@ -168,8 +169,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// patch reconstructs a database as it was before the quarantined commits. Its inputs are the quarantined
-// copy, the cluster's current database and the saved old page contents.
+// patch undoes commits that one node had but the cluster lacks. It starts from a saved copy of that node's
+// database, and restores the old content of each page that those commits changed.
 type patch struct {
 	Branch
 	ctx                       context.Context
@@ -206,13 +207,14 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run writes the database as it was before the quarantined commits (commits that the node had but the cluster
-// lacks). It works in three steps, and a later step may overwrite pages of an earlier one:
+// run writes the database as it was before the quarantined commits, which one node had but the cluster lacks.
+// It works in three steps:
 //
-//  1. Copy the quarantined database, which includes those commits.
-//  2. Replace each page that those commits changed or truncated with the page from the cluster's current
-//     database.
-//  3. Write the pages from the images argument, which holds exact page contents from before those commits.
+//  1. Copy the node's saved database, which includes those commits.
+//  2. Replace each page that those commits changed or truncated with the same page from the cluster's current
+//     database. The cluster never had those commits, so this is the old content unless the cluster has changed
+//     the page too.
+//  3. Write the old page contents that were saved. These are exact, so they override the guesses of step 2.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -292,9 +294,9 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced undoes [asPlainFile], so that page 1 has the same checksum as in the original database. It sets the
-// two file format version bytes to a replica's values.
+// asFenced sets the two file format version bytes in page 1 to the values that a replica has. Plain copies of a
+// database have other values there, so call asFenced before comparing a copy's checksum with the original's.
 //
-// Byte 19 selects WAL mode, and the database checksum covers it. Byte 18 marks a replica as read-only (fenced).
-// The database checksum ignores byte 18, but a checksum that is stored at the end of page 1 depends on it.
+// Both bytes matter. Byte 19 selects WAL mode and is part of the checksum. Byte 18 makes a replica read-only.
+// It matters indirectly, if the database stores a checksum of its own at the end of each page.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

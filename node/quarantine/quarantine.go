@@ -21,8 +21,9 @@ type Entry struct {
 	Version  int    `json:"version"`
 	ID       string `json:"id"` // name of the entry's directory
 	Database string `json:"database"`
-	Node     string `json:"node"`           // name of the node that had the commits
-	Path     string `json:"path,omitempty"` // path of the database on that node
+	// Node is the name of the node whose commits were quarantined.
+	Node string `json:"node"`
+	Path string `json:"path,omitempty"` // path of the database on that node
 	// Epoch is the last epoch in which the node had written to this database's transaction log.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// From is the last position that the node shares with the cluster. To is the last position in the node's
@@ -39,8 +40,9 @@ type Entry struct {
 	// that node's clock. They are zero if the log has none of these commits, or if the time is unknown.
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
-	// Written is the last modification time of the database's WAL. It is the latest possible time of the
-	// commits that never reached lsnode's transaction log. It is zero if there are no such commits.
+	// Written is the last modification time of the database's WAL. It is set only if some quarantined commits
+	// are missing from lsnode's transaction log. Their exact times are unknown, but they are no later than
+	// Written.
 	Written time.Time `json:"written,omitzero"`
 	Found   time.Time `json:"found"`
 	File    string    `json:"file"` // name of the database copy in the entry's directory
@@ -196,7 +198,7 @@ func writePages(path string, pages pageSource, pageSize uint32) (err error) {
 	return f.Sync()
 }
 
-// asPlainFile sets the file format versions in page 1 to rollback journal mode. That removes the fence, the
-// marker that makes a replica read-only. It also lets the copy be opened without a WAL, even in a read-only
-// directory.
+// asPlainFile edits the header in page 1 to turn a copy of a replica into an ordinary SQLite file in rollback
+// journal mode. The file is then no longer marked read-only. It can also be opened without a WAL, even in a
+// read-only directory.
 func asPlainFile(page1 []byte) { page1[18], page1[19] = 1, 1 }

@@ -16,12 +16,13 @@ func outcomeUnknown(why error) *hrana.Error {
 		Message: fmt.Sprintf("the outcome of this request is unknown: %v; check whether it took effect before you retry it", why)}
 }
 
-// awaitDurable returns nil once the request's commit is as durable as q requires. If the node that committed
-// cannot confirm that, awaitDurable asks the current primary whether the commit survived. It returns
-// TRANSACTION_LOST if the commit did not, and OUTCOME_UNKNOWN if the primary cannot be asked.
+// awaitDurable waits until a request's commit is as durable as the client asked, and returns nil on success.
 //
-// If the commit's position is unknown, or q sets Archived or NoWait, it does not ask, and a failed
-// confirmation is OUTCOME_UNKNOWN.
+// If the wait fails, for example during a failover, awaitDurable asks the current primary whether the commit
+// survived. If it did not, the error is TRANSACTION_LOST. If no primary responds, the error is OUTCOME_UNKNOWN.
+//
+// That fallback requires a known commit position and a client that asked for durability on a quorum. In other
+// cases, a failed wait is always OUTCOME_UNKNOWN.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -40,8 +41,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		// Leave askErr out of the message. It says "nothing was changed" about the failed attempt to ask the
-		// primary, but the client would read that as a statement about its commit.
+		// No primary could say whether the commit survived. Leave askErr out of the message: its text can say
+		// "nothing was changed", which the client would wrongly apply to its commit.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,

@@ -18,9 +18,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns this node's session as primary, or nil if a request may not write now. While the primary
-// role is being handed over, a request may write only if it continues an open transaction, as the argument
-// indicates.
+// writable returns the state of this node's current term as primary, or nil if an SQL request may not write
+// here now. During a handover of the primary role, only transactions that are already open may write. Pass true
+// for a request that continues such a transaction.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -29,7 +29,7 @@ func (s *Service) writable(open bool) *role.Session {
 	return t
 }
 
-// termActive reports whether t is still this node's current, valid session as primary.
+// termActive reports whether the term as primary that t describes is still in effect on this node.
 func (s *Service) termActive(t *role.Session) bool {
 	return t.Ctx.Err() == nil && t.Valid() && s.Session() == t
 }
@@ -90,11 +90,11 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	return out, nil
 }
 
-// workerError converts an error of [worker.Worker.Run] into one of three results:
-//   - errRefused, which causes a retry, if the pipeline did not run, or if it could not write and the node
-//     killed the worker on purpose
-//   - err itself, which is reported as an unknown outcome, if the pipeline may have written
-//   - a READ_FAILED error otherwise
+// workerError decides what happens to an SQL request after the worker process has failed to respond:
+//   - If the request never ran, it is retried. The result wraps errRefused.
+//   - If it may have written, the result is err, and the client is told that the outcome is unknown.
+//   - If it was a read and the node killed the worker on purpose, it is retried too.
+//   - Any other read fails with READ_FAILED.
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
@@ -109,7 +109,8 @@ func workerError(err error, mayWrite bool) error {
 
 // rejection returns the error for a pipeline that the worker did not run.
 func rejection(r worker.Response) error {
-	if r.Rows != nil { // The worker streams an error message that is too long for one frame. Read only its start.
+	// A very long error message arrives as a stream in r.Rows instead of in r.Body. Read only its start.
+	if r.Rows != nil {
 		r.Body, _ = io.ReadAll(io.LimitReader(r.Rows, worker.MaxChunk))
 		_ = r.Rows.Close() // never fails
 	}
@@ -122,9 +123,9 @@ func rejection(r worker.Response) error {
 	return &api.SQLError{Status: http.StatusBadRequest, Code: hrana.BadRequest, Message: string(r.Body)}
 }
 
-// capturedPosition makes the node read the database's latest commits from the WAL (capture them), and returns
-// a position that includes the commit just made. It returns the zero position if that fails or this node's
-// term as primary has ended.
+// capturedPosition returns a database position that includes the commit that an SQL request has just made. To
+// get it, the node first reads any new commits from the WAL. The result is the zero position if that fails or
+// this node's term as primary has ended.
 func (s *Service) capturedPosition(ctx context.Context, d *database.Database, term *role.Session) (none walstream.Position) {
 	pos, err := d.FlushShared(ctx)
 	if err != nil || pos.Epoch != term.Epoch || !s.termActive(term) {
@@ -133,11 +134,11 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 	return pos
 }
 
-// Drain stops client SQL before this node gives up the primary role. It waits for open transactions, until
-// drainTimeout passes or ctx is canceled. It then kills the SQL worker process.
+// Drain stops client SQL before this node gives up the primary role. It gives open transactions a limited time
+// to finish, and then kills the SQL worker process.
 //
-// Finally it waits briefly for requests that have just committed to look up their commit's position. They need
-// that position to ask the next primary whether the commit survived.
+// Some requests may have committed just before that. Drain waits briefly so that each can record the position
+// of its commit. The request needs that position to ask the next primary whether the commit survived.
 func (s *Service) Drain(ctx context.Context) {
 	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -147,8 +148,8 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
-// captureWait limits how long Drain waits for requests that have just committed to look up their commit's
-// position.
+// captureWait is a short grace period before this node gives up the primary role. During that time, SQL
+// requests that have just committed can record the position of their commit.
 const captureWait = 250 * time.Millisecond
 
 // Forget makes the SQL worker close its idle connections to the database file at path.

@@ -35,11 +35,11 @@ func (o *outcome) discard() {
 // handle).
 const maxBatonPrefix = 512
 
-// answer converts o to the response for the client. It replaces the placeholder in each replication_index field
-// with the transaction ID of o's position. A cursor or dump of unknown length is passed through unchanged.
+// answer converts the SQL worker's output to the response for the client. The worker does not know the
+// database's transaction ID, so it writes a placeholder in each replication_index field. answer fills in the
+// real ID. Output of unknown length, such as a dump, is passed through unchanged.
 //
-// Any other large response is passed on as a reader if the stream argument is true, and is read into memory
-// otherwise.
+// A large response of known length is streamed if the caller allows that, and is otherwise read into memory.
 func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	a := api.SQLAnswer{At: o.at}
 	if o.length < 0 {
@@ -51,8 +51,8 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	switch {
 	case o.rows != nil && stream:
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		// Peek does not hit the end of the response, because only responses far longer than maxBatonPrefix are
-		// streamed.
+		// Peek at the start of the response, which holds the client's session token. Only large responses reach
+		// this point, so there are always enough bytes.
 		start, err := in.Peek(maxBatonPrefix)
 		if err != nil {
 			o.discard()
@@ -91,7 +91,8 @@ type replacer struct {
 	io.Closer
 	in      *bufio.Reader
 	was, is []byte
-	// pending is the rest of a replacement that Read has started to return.
+	// pending holds the part of the substituted text that did not fit into the caller's buffer. The next Read
+	// returns it first.
 	pending []byte
 }
 

@@ -72,7 +72,9 @@ func isUnknown(err error) bool {
 	return err != nil && !rejected && !errors.Is(err, errRefused)
 }
 
-// A request is retried after the worker was killed only if it cannot have written.
+// When the SQL worker process fails, a request is retried only if that is safe. A request that never ran is
+// retried, and so is a read whose worker the node killed. An interrupted write is not retried, nor is a read
+// that crashed the worker.
 func TestWorkerError(t *testing.T) {
 	if !errors.Is(workerError(worker.ErrKilled, false), errRefused) || !errors.Is(workerError(worker.ErrUnavailable, true), errRefused) {
 		t.Error("a request without effect is not retried")
@@ -85,8 +87,9 @@ func TestWorkerError(t *testing.T) {
 	}
 }
 
-// The primary stores its responses to forwarded writes only up to a memory limit. A node that asks again for a
-// discarded response gets an unknown outcome, so it does not repeat the write.
+// The primary keeps its responses to forwarded writes, in case a forwarding node reconnects and asks again.
+// When they exceed a memory limit, it discards the oldest. Asking for a discarded response yields "outcome
+// unknown", so that the write is not run twice.
 func TestRetainedResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Service{peerRequests: map[string]*peerRequest{}}

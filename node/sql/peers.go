@@ -32,9 +32,10 @@ import (
 // The primary sends the response body first and then waits for a quorum. It reports a failed wait in an HTTP
 // trailer. The forwarding node thus knows the commit's position even if the primary dies while waiting.
 //
-// The forwarding node does not buffer a body longer than [worker.MaxChunk], so a trailer would reach it too
-// late. For such a body, the primary waits for the quorum first and then sets the Lsnode-Confirmed header.
-// Earlier versions neither send nor read that header.
+// A body longer than [worker.MaxChunk] is handled differently. The forwarding node passes it on as it arrives,
+// so the client would see success before the trailer could report a failure. For such a body, the primary waits
+// for the quorum first and then sets the Lsnode-Confirmed header. Earlier versions neither send nor read that
+// header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
@@ -57,8 +58,9 @@ const (
 	drainTimeout = 2 * time.Second
 	// interruptWait is the timeout for asking another node to cancel a forwarded request.
 	interruptWait = time.Second
-	// stallTimeout limits how long another node may pause while it reads a streamed response. That node passes
-	// the response on to its client, so the limit exceeds the HTTP API's write timeout.
+	// stallTimeout limits how long a forwarding node may pause while it reads a streamed response. That node
+	// reads only as fast as its own client does. The limit therefore exceeds the time for which the HTTP API
+	// tolerates a stalled client.
 	stallTimeout = time.Minute
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
@@ -167,7 +169,9 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	switch {
 	case err != nil || out.rows == nil:
 		h.out, h.err = out, err
-	case !repeatable: // A streamed body cannot be sent again if the sender reconnects.
+	// The response is streamed, so this node keeps no copy. If the forwarding node reconnects and asks for it
+	// again, report that it is gone.
+	case !repeatable:
 		h.err = errResponseGone
 	}
 	if repeatable {

@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// smallRequest is the size in bytes up to which a request does not count against decodingBudget.
+	// smallRequest is the size in bytes up to which an SQL request is decoded without first reserving memory
+	// for it.
 	smallRequest = 16 << 10
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64
@@ -22,8 +23,8 @@ const (
 )
 
 // decodingCost estimates the memory, in bytes, needed to decode a request. It returns 0 for a small request. It
-// returns an error if the decoded JSON values would need more memory than both decodingBudget and the memory
-// argument allow.
+// returns an error if the decoded JSON values would exceed the given memory limit. A limit below decodingBudget
+// is raised to that value.
 func decodingCost(body []byte, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil

@@ -16,9 +16,9 @@ const (
 	outcomeOverhead = 1 << 10
 )
 
-// errResponseGone is returned to a node that asks again for the response to a forwarded request, if the
-// response was not retained. If the request was allowed to write, that node reports the outcome as unknown and
-// does not repeat it.
+// errResponseGone means that the primary ran a forwarded request but no longer has the response. The forwarding
+// node gets this error when it reconnects and asks for the response again. It must not repeat a request that
+// may have written, so it reports the outcome as unknown.
 var errResponseGone = errors.New("the connection to the primary broke, and the primary no longer has the response")
 
 // responseGone is the placeholder in Service.peerRequests for a finished request whose response was dropped
@@ -33,9 +33,10 @@ var responseGone = func() *peerRequest {
 // sender reconnects.
 type retained struct {
 	requests []retainedRequest
-	// dropped counts the oldest requests whose responses have been discarded to save memory.
+	// dropped is the number of entries at the front of the requests slice whose responses were discarded to
+	// save memory.
 	dropped int
-	// bytes is the approximate memory used by the responses that are stored for these requests.
+	// bytes is the approximate memory used by the stored responses to forwarded requests.
 	bytes int
 }
 
@@ -45,7 +46,8 @@ type retainedRequest struct {
 	bytes   int
 }
 
-// retainLocked remembers the finished request h for at least outcomeRetention.
+// retainLocked keeps the outcome of a forwarded request for a while, in case the forwarding node loses its
+// connection and asks again. If the stored responses use too much memory, it discards the oldest ones.
 func (s *Service) retainLocked(number string, h *peerRequest) {
 	r, size := &s.retained, outcomeOverhead
 	if h.out != nil {

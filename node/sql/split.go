@@ -50,9 +50,10 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs the two parts of a split pipeline in order, in the same client session. It returns a single
-// streamed response with the results of both. If the first response is large, it stays in the SQL worker while
-// the second part runs.
+// doInParts runs a client's list of SQL requests that has been divided in two, so that each part can run on a
+// different node. The parts run in order, in the same client session. The client gets one streamed response
+// with the results of both. A large response to the first part is not read to its end until the second part has
+// run.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
@@ -65,8 +66,9 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	if err != nil {
 		return none, err
 	}
-	// Pass the baton (session handle) from the first response to the remaining requests. Without a baton they
-	// would run in a new session, so fail instead.
+	// The client's requests are being run in two parts. The second part must continue the same SQL session, so
+	// give it the session token that the first part returned. If there is no token, the session has been
+	// closed, so fail.
 	if second.Baton = start.baton; start.baton == "" {
 		return none, errors.Join(errors.New("the stream was closed before the end of the pipeline"), start.Close())
 	}
@@ -112,7 +114,8 @@ func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeli
 // the first result.
 type resultStream struct {
 	io.Closer
-	head    []byte // the text before the first result
+	// head is the start of the JSON response, up to the first element of its results array.
+	head    []byte
 	baton   string
 	results *bufio.Reader // the JSON results, followed by the response's closing "]}"
 }
@@ -158,7 +161,8 @@ func (w withoutEnd) Read(p []byte) (int, error) {
 	return w.in.Discard(copy(p, text[:len(text)-len(resultsEnd)]))
 }
 
-// joinedResults is a response that is composed of two others.
+// joinedResults reads as a single response to a client whose SQL requests were run in two parts. Closing it
+// closes the responses to both parts.
 type joinedResults struct {
 	io.Reader
 	first, second io.Closer

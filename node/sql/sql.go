@@ -30,8 +30,8 @@ const (
 	// catchUpTimeout is how long a request waits for the local replica to apply the commits that the client has
 	// seen. After that, the request is sent to the primary.
 	catchUpTimeout = 250 * time.Millisecond
-	// primaryTimeout limits each of several waits, such as for a primary to accept a request, for a quorum,
-	// and for the next primary to report on a commit.
+	// primaryTimeout is the time limit for each step in which an SQL request waits on the cluster. Examples are
+	// finding a primary, waiting for a quorum, and asking a new primary whether a commit survived a failover.
 	primaryTimeout = 10 * time.Second
 	// visibleTimeout is how long, by default, a response waits for the local replica to apply the write.
 	visibleTimeout = time.Second
@@ -47,11 +47,12 @@ const (
 	maxReadIdle = time.Minute
 )
 
-// Host is the part of the node that waits for commits to become durable.
+// Host is the node in which the SQL service runs. The service calls it to wait until commits are durable.
 //
-// Sync waits until a quorum has the database's commits. Confirm does the same for a commit that the caller has
-// just made, and fails if a failover may have lost that commit. Its last argument is a [dbfile.Clock] time from
-// before the commit. Archived waits until the archive has the commits.
+// Sync waits until a quorum has all of a database's commits so far. Archived waits until the archive has them.
+//
+// Confirm waits until a quorum has a commit that the caller has just made. It fails if a failover may have lost
+// that commit. To detect such a failover, it needs a [dbfile.Clock] reading from before the commit.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -142,7 +143,8 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 	return s.do(ctx, q, summary)
 }
 
-// doPart runs a part of a pipeline without dividing it further.
+// doPart runs one half of a client's list of SQL requests. Do splits such a list when it ends a read-only
+// transaction on a follower and then writes. doPart does not split its half again.
 func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
@@ -214,15 +216,15 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route picks a node and runs the request there. It tries the following nodes in order, and moves on when a
-// node refuses the request without effect.
+// route picks a node and runs the request there. A node may refuse a request without running it, and route then
+// tries the next candidate.
 //
-// If the client's baton (session handle) names a live node:
+// If the client's session token names a live node, the candidates are:
 //   - that node
 //   - the primary, with retries
 //
-// Otherwise:
-//   - the primary, if it is another node and the request looks like a permitted write
+// Otherwise they are:
+//   - a remote primary, if the SQL appears to write and the client has write permission
 //   - this node, if its replica has every commit that the client has seen
 //   - the primary, with retries
 //

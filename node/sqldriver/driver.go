@@ -20,13 +20,15 @@ func (e *Unconfirmed) Error() string {
 // Unwrap returns the reason that the commit was not confirmed.
 func (e *Unconfirmed) Unwrap() error { return e.Err }
 
-// Wrap returns a driver that calls the wait function after each commit. If the function fails, its error is
-// returned as an [*Unconfirmed]. Outside a [database/sql.Tx], every successful Exec counts as a commit. So does
-// every query, unless it consists only of SELECT, VALUES and EXPLAIN statements and of pragmas that do not
-// change the database.
+// Wrap returns a driver that calls wait after each commit, typically to block until the commit is replicated.
+// If wait fails, its error is returned as an [*Unconfirmed]. If wait is nil, commits do not block.
+//
+// Outside a [database/sql.Tx], the driver assumes that every successful Exec commits. It assumes the same of a
+// query that may write. Only SELECT, VALUES, EXPLAIN and pragmas that do not change the database count as
+// read-only.
 //
 // The wait function receives the statement's context or, for a [database/sql.Tx], the context that started the
-// transaction. If wait is nil, commits do not wait.
+// transaction.
 func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 	if wait == nil {
 		wait = func(context.Context) error { return nil }
@@ -36,9 +38,11 @@ func Wrap(d driver.Driver, wait func(context.Context) error) driver.Driver {
 
 type wrapped struct {
 	driver.Driver
-	wait      func(context.Context) error
-	opened    atomic.Int64 // number of connections opened so far
-	staleUpTo atomic.Int64 // Connections whose conn.number is at most this value may be stuck in read-only mode.
+	wait   func(context.Context) error
+	opened atomic.Int64 // number of connections opened so far
+	// staleUpTo marks the oldest connections for disposal: those among the first staleUpTo opened. A connection
+	// that was used while this node was a follower stays read-only even after the node becomes primary.
+	staleUpTo atomic.Int64
 }
 
 // Open implements [driver.Driver].

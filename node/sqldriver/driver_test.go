@@ -104,7 +104,7 @@ func TestOldConnections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// query_only causes the same read-only error as a write on a replica.
+		// Simulate a connection to a replica. With query_only set, writes fail with the same read-only error.
 		if _, err := c.ExecContext(t.Context(), "PRAGMA query_only = 1"); err != nil {
 			t.Fatal(err)
 		}

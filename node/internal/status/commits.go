@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// DirtySet is the set of databases whose position has changed since their last commit event. It is safe for
+// DirtySet collects the databases that have new commits to announce on the node's event stream. It is safe for
 // concurrent use.
 type DirtySet struct {
 	wake chan struct{} // signaled when a database is added; buffered

@@ -39,8 +39,8 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Promoted, "promoted", f.Name+" was promoted")
 	step(f.Opened, "opened", "databases became writable")
 	step(f.Wrote, "wrote", "first commit")
-	// Sort the steps by time, because one database may receive its first write before the last database is
-	// opened for writes.
+	// The steps above are not always in chronological order. With several databases, one can get its first
+	// commit ("wrote") before all of them are writable ("opened").
 	slices.SortStableFunc(out.Timeline, func(a, b api.Step) int { return a.At.Compare(b.At) })
 	for _, c := range f.Candidates {
 		candidate := api.Candidate{Node: c.Name, Positions: map[string]string{}, More: c.More}

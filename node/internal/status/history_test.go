@@ -50,7 +50,7 @@ func TestFailoverOf(t *testing.T) {
 	}
 }
 
-// describePromises uses the singular for one voter and the plural for two.
+// The failover timeline uses correct grammar for the number of voters: "1 voter" but "2 voters".
 func TestPromised(t *testing.T) {
 	for voters, want := range map[int]string{1: "1 voter accepted the epoch and reported its position", 2: "2 voters accepted the epoch and reported their positions"} {
 		if got := describePromises(voters); got != want {

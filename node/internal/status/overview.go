@@ -99,7 +99,9 @@ type Overviews struct {
 
 	mu         sync.Mutex
 	restorable []api.Restorable // guarded by mu
-	wanted     chan struct{}    // signaled by Overview to make RefreshRestorable list the archive
+	// wanted wakes the background goroutine that refreshes the cached time ranges that the archive can restore.
+	// Each request for the cluster overview signals it.
+	wanted chan struct{}
 }
 
 // Overview returns this node's status, the state that each node reports, and the cached time ranges that the

@@ -25,8 +25,10 @@ type pageReader struct {
 }
 
 const (
-	maxSnapshotAge = 100 * time.Millisecond // how long a full scan holds one snapshot
-	readAhead      = 64                     // pages per read during a full scan
+	// maxSnapshotAge is how long a scan of all database pages may keep one read snapshot open. The scan then
+	// pauses, so that SQLite can reset the WAL.
+	maxSnapshotAge = 100 * time.Millisecond
+	readAhead      = 64 // pages per read during a full scan
 )
 
 // openPages opens a snapshot of a database. fullScan indicates that the caller will read all pages.

@@ -16,17 +16,16 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// next returns the events for the changes between the previous view of the cluster and v. The previous view
-// (the was argument) is nil right after the node starts. The reported argument is the epoch of the last primary
-// event that the node stored before it started.
+// next returns the events to emit when the node takes v, a new snapshot of the cluster's state. Normally these
+// describe the differences from the previous snapshot, which is nil right after the node starts.
 //
-// After a start, Raft rebuilds the replicated state by replaying its log. Those changes are old, so they
-// produce no events. Only the node's own observations, such as a member becoming unreachable, produce events
+// After a start, Raft rebuilds the cluster's state by replaying its log. Those changes are old, so they produce
+// no events. Changes that the node observes itself, such as a member becoming unreachable, do produce events
 // during the replay.
 //
-// The first view after the replay also yields an event for each primary that the node missed while it was down.
-// These are the primaries after the reported epoch. If the view's history lacks that epoch, next yields one
-// event for the current primary instead.
+// When the replay ends, next emits an event for each change of primary that the node missed while it was down.
+// The last argument is the epoch of the last primary that the node announced before it stopped. If the cluster
+// does not remember that epoch, next announces only the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -44,9 +43,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of v that has the previous view's archive state, guard state and member
-// liveness. The node observes these values itself, whereas the rest of a view comes from the Raft log.
-// Comparing v with the copy therefore finds only locally observed changes.
+// withLocalState builds a baseline for detecting only the changes that this node observes itself, and not those
+// from the Raft log. It copies the cluster snapshot v, but takes the archive state, guard state and member
+// liveness from the previous snapshot.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

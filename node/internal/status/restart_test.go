@@ -7,8 +7,9 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// Old changes that Raft replays from its log after a restart produce no events. The node still reports changes
-// that it observes itself, primaries that it missed while it was down, and changes after the replay.
+// After a restart, Raft replays its log, and the node must not announce those old changes as new events. It
+// must still announce a restart of its guard process during the replay. It must also announce changes of
+// primary that happened while it was down or after the replay.
 func TestRestartReplaysNoEvents(t *testing.T) {
 	empty := view{replaying: true, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive}}
 	early := baseView()

@@ -28,13 +28,15 @@ type tableMap struct {
 	done  chan struct{} // closed when the goroutine that builds this map has finished
 	names *rows.Names   // the page-to-table map; nil if building it failed
 	at    walstream.Position
-	// since is the database's position when the map was finished. The map is not trusted for earlier commits,
-	// so they are reported as possibly changing any table.
+	// since is the database's position when lsnode finished working out which table each page belongs to. That
+	// mapping may be wrong for earlier commits, so their events say that any table may have changed.
 	since walstream.Position
 	began time.Time
 	took  time.Duration
 
-	unknownPage bool // the last lookup found a written page whose table is unknown
+	// unknownPage is set when a commit has written a page that cannot be attributed to a table. It is cleared
+	// once later commits are attributed successfully.
+	unknownPage bool
 }
 
 func newTableTracker() *tableTracker {
@@ -108,9 +110,9 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		// A written page is missing from the page-to-table map. Do not rebuild the map on the first miss. The
-		// snapshot may merely contain newer commits than those read from the transaction log. In that case the
-		// lookup for the next commit event succeeds.
+		// A commit wrote a page whose table is unknown. That can be temporary: the database may already contain
+		// newer commits than those being examined, and the next lookup will include them. Rebuilding the
+		// page-to-table map is expensive, so do not rebuild it on the first miss.
 		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:

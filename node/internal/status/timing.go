@@ -21,8 +21,8 @@ func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	case changed:
 		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
 	case current.Level() != lease.LevelLAN:
-		// The replicated state records no timing level, as in a cluster with older lsnode versions. This node
-		// has therefore derived its timing level from the duration of the primary's lease.
+		// The cluster has recorded no choice of timing preset (lease duration and Raft timeouts), as happens
+		// with older lsnode versions. This node has inferred the preset from the length of the primary's lease.
 		t.Reason = "adopted from the primary's lease"
 	}
 	return t

@@ -37,8 +37,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// Each change of the timing level produces one event, even if several happen between two views of the
-// cluster.
+// The cluster can switch between presets for its lease duration and Raft timeouts. Each switch produces one
+// event, even if several happen before the node next checks the cluster's state.
 func TestTimingEvents(t *testing.T) {
 	was, now := baseView(), baseView()
 	now.timing = []state.TimingChange{

@@ -25,7 +25,9 @@ type view struct {
 	archiveVotes bool      // the archive is a voter
 	guard        api.Guard
 	token        tokenView
-	timing       []state.TimingChange // recent changes of the timing level, oldest first
+	// timing lists the recent changes to the preset that sets the lease duration and Raft timeouts, oldest
+	// first.
+	timing []state.TimingChange
 }
 
 type tokenView struct {
@@ -130,11 +132,12 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node must still emit a warning that its guard (the watchdog process)
-// made the databases read-only too late. The guard may have done so while the node was down.
+// lateGuardUnreported reports whether the node still owes a warning about its guard, the watchdog process. The
+// warning says that the guard made the databases read-only too late, which may have happened while the node was
+// down.
 //
-// It returns false if the stored events already include that warning. It also returns false if no stored event
-// predates the incident, because the warning may have been emitted and discarded since.
+// The warning is owed if it is missing from the stored events. Old events are discarded, however, so its
+// absence counts only if the stored events reach back to before the incident.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {

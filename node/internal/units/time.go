@@ -167,9 +167,11 @@ var (
 	abbreviation = regexp.MustCompile(`^[A-Za-z]{2,5}$`)
 )
 
-// parseZone returns the time zone that text names, or the local zone if text is empty. An abbreviation such as
-// CST can denote several zones, so parseZone returns the local zone together with the abbreviation. The caller
-// must check that the local zone uses that abbreviation.
+// parseZone returns the time zone that text names, or the local zone if text is empty.
+//
+// An abbreviation such as CST is ambiguous, so it is accepted only as a name for the local zone. parseZone then
+// returns the local zone and the abbreviation. The caller must check that the two match at the time in
+// question.
 func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated string, _ error) {
 	upper := strings.ToUpper(text)
 	if m := offset.FindStringSubmatch(upper); m != nil {
@@ -192,10 +194,11 @@ func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated
 	return local, upper, nil
 }
 
-// resolve converts a wall-clock date and time to the instant at which the clocks in zone show it. The wall
-// argument must be labeled as UTC. If abbreviated is not empty, the zone must have that abbreviation at the
-// instant. Around a change of daylight saving time there may be two such instants or none, and both cases are
-// errors.
+// resolve returns the instant at which clocks in the given zone show a date and time. Pass that clock reading
+// as a time in UTC. If the user wrote a zone abbreviation such as CET, the zone must use it at that instant.
+//
+// When daylight saving time starts or ends, clocks skip or repeat some readings. resolve returns an error
+// unless exactly one instant matches.
 func resolve(wall time.Time, zone *time.Location, abbreviated string) (time.Time, error) {
 	var found []time.Time
 	for _, near := range []time.Time{wall.Add(-day), wall.Add(day)} {

@@ -5,9 +5,12 @@ import (
 	"strings"
 )
 
-// Baton is the handle with which a client continues its stream of requests. It identifies the stream and its
-// node, and carries the state that another node needs if that node is lost. It is not signed: stream IDs
-// cannot be guessed, and a client that alters its own baton affects only itself.
+// Baton is the token that a client sends with each request to continue its SQL session, which the protocol
+// calls a stream. It names the stream and the node that serves it. It also carries enough state for any other
+// node to take the stream over.
+//
+// A baton is not signed: stream IDs cannot be guessed, and a client that alters its own baton affects only
+// itself.
 type Baton struct {
 	Node   string // ID of the node on which the stream should continue; empty if any node will do
 	Stream string // random stream ID
@@ -17,7 +20,8 @@ type Baton struct {
 	ReadOnly    bool // the transaction was started with BEGIN READONLY
 	NoKeys      bool // the client has turned PRAGMA foreign_keys off
 	// State holds connection state, such as pragmas and the last inserted row ID, in a format that only the SQL
-	// engine interprets. Older versions of lsnode parse it as part of the stream ID.
+	// engine interprets. It is encoded last, so that older lsnode versions accept the baton and just see a
+	// longer stream ID.
 	State string
 }
 

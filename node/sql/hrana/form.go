@@ -83,6 +83,6 @@ func StepEnd(r *StmtResult) Entry {
 	return Entry{Type: "step_end", Affected: &r.Affected, RowID: r.RowID}
 }
 
-// StepError returns the entry for a failed step. It replaces the step_end entry, and may be the step's only
-// entry.
+// StepError returns the line of a streamed response that reports a failed statement. It is the last line for
+// that statement, and may be the only one.
 func StepError(step int, e *Error) Entry { return Entry{Type: "step_error", Step: &step, Error: e} }

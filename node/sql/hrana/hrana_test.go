@@ -82,8 +82,9 @@ func TestBaton(t *testing.T) {
 	}
 }
 
-// TestIndexInText checks that substituting the replication index in an encoded response leaves user data
-// untouched.
+// TestIndexInText checks that user data is not mistaken for a placeholder. The node fills in a response's
+// transaction ID by a search and replace on the encoded JSON. A column name or value that contains the same
+// text must stay unchanged.
 func TestIndexInText(t *testing.T) {
 	text := `"replication_index":"@"`
 	body, err := json.Marshal(StmtResult{Cols: []Col{{Name: text}}, Rows: [][]Value{{ValueOf(text)}}, Index: Unset})

@@ -149,9 +149,9 @@ const unset = `"replication_index":"@"`
 // does not know the transaction ID. The node fills in that ID using [IndexText].
 const Unset Index = "@"
 
-// IndexText returns the search text and the replacement text for filling in the transaction ID in an encoded
-// response. The first is "replication_index":"@", as the SQL worker process writes it. The second has txid in
-// place of the @.
+// IndexText returns the arguments for a search and replace that puts txid into an encoded response. The SQL
+// worker process does not know the transaction ID, so it writes the placeholder "replication_index":"@".
+// IndexText returns that placeholder, and the same text with txid in place of the @.
 func IndexText(txid uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
 	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
@@ -173,7 +173,8 @@ func (i Index) Number() uint64 {
 	return n
 }
 
-// Seen returns the highest replication index in the pipeline, or 0 if there is none.
+// Seen returns the newest transaction ID that the client says it has seen, or 0 if it names none. Clients send
+// such IDs in the replication_index field of a statement or batch.
 func (p *Pipeline) Seen() (newest uint64) {
 	for _, r := range p.Requests {
 		if r.Stmt != nil {
@@ -209,8 +210,8 @@ func (p *Pipeline) inTransaction() bool {
 }
 
 // Failed returns a response in which every request failed with e. If the client may be in a transaction, the
-// response's baton (the handle that the client sends with its next request) records that. The node then rejects
-// the client's statements until the client sends ROLLBACK.
+// session token in the response is marked as having one open. The next node to see the token treats that
+// transaction as lost, and rejects statements until the client sends ROLLBACK.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)

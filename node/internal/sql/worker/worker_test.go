@@ -29,9 +29,10 @@ func TestMain(m *testing.M) {
 // fixture is a Worker with a test database.
 type fixture struct {
 	*worker.Worker
-	t       *testing.T
-	path    string
-	group   atomic.Int64 // last process group reported through Group
+	t    *testing.T
+	path string
+	// group is the process group ID of the running worker process, or 0 if there is none.
+	group   atomic.Int64
 	started atomic.Int64
 	limits  worker.Limits
 }
@@ -123,8 +124,9 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// Drain waits for an open transaction until its context expires, and then kills the worker, which releases the
-// write lock. Run returns ErrUnavailable if its allowed callback reports false.
+// When the node gives up the primary role, Drain gives an open transaction until the deadline to finish. It
+// then kills the worker process, which releases the write lock. A late request that the node no longer allows
+// is refused.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
