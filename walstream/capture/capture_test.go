@@ -63,8 +63,8 @@ func TestMixed(t *testing.T) {
 				c.spec.Txns = 0
 			}
 			wait := startApp(t, c.spec)
-			// Keep the application running until capture has gone idle ten times, which can take long on a busy
-			// machine.
+			// This case tests commits that arrive after an idle period. Keep the application writing until the
+			// Capture has gone through several idle periods, which can take long on a busy machine.
 			if c.name == "rests" {
 				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}

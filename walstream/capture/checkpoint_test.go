@@ -15,7 +15,7 @@ func TestCheckpointDue(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		frames, copied uint32
-		stuck          bool          // readers kept the previous checkpoint from copying anything
+		stuck          bool          // the previous checkpoint copied nothing because readers blocked it
 		ago            time.Duration // time since the previous checkpoint
 		want           bool
 	}{

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Run stops with ErrFenced if another process marks the database read-only in its header. An earlier commit
-// that capture finds in the same read of the WAL is not shipped.
+// Run stops with ErrFenced if another process sets the read-only flag in the database header. In this test, an
+// insert commits just before the flag is set. Run finds both commits at once, and must not ship the insert.
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -33,8 +33,9 @@ func TestFenced(t *testing.T) {
 	if !errors.Is(err, capture.ErrFenced) || w.oracle.position() != before {
 		t.Fatalf("Run: %v; at %s, was %s", err, w.oracle.position(), before)
 	}
-	// The WAL has two uncaptured commits: the insert, and the commit that marked the database read-only. The
-	// Uncaptured function must count only the insert.
+	// Two commits in the WAL have not been shipped: the insert, and the commit that set the read-only flag in
+	// the database header. Uncaptured counts unshipped commits, but must leave out those that only change this
+	// flag.
 	check := func(want int) {
 		t.Helper()
 		n, proven, err := capture.Uncaptured(t.Context(), w.db, w.c.Place(), w.table)
@@ -58,9 +59,9 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// The count of uncaptured commits excludes lsnode's own commit that clears the read-only flag in page 1. This
-// holds even after a checkpoint has copied that page into the database file. A later commit by an application
-// is counted, even if it changes only page 1.
+// Uncaptured counts the commits that have not been shipped. It must leave out lsnode's own commit that clears
+// the read-only flag in the database header, even after that commit is checkpointed. It must still count a
+// later application commit that changes only the header page.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })

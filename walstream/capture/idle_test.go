@@ -49,8 +49,9 @@ func TestRest(t *testing.T) {
 	eventually(t, "only the three files are open", rested)
 
 	block()
-	// The first insert restarts the WAL. Capture then gets stuck in the blocked Sink and keeps holding read
-	// lock 0. That lock must prevent the checkpoints from copying any frame.
+	// Shipping is now blocked, so the Capture cannot make progress and keeps holding WAL read lock 0. The first
+	// insert restarts the WAL. The lock must then keep the checkpoints below from copying any of the new
+	// frames.
 	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(passive)", "insert into log values(3)")
 	shell(t, w.path, "pragma wal_checkpoint(passive)", "insert into log values(4)", "pragma wal_checkpoint(passive)")
 	if h, ok := w.db.Index().Header(); !ok || h.MaxFrame == 0 || w.db.Index().Backfill() != 0 {

@@ -23,7 +23,8 @@ func TestLoad(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// A capture that stops during a bulk load releases the checkpoint lock.
+// During a bulk load, a Capture holds SQLite's checkpoint lock so that the application cannot checkpoint. If
+// the Capture is stopped in the middle of the load, it must release that lock.
 func TestLoadOutlastsCapture(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -40,7 +41,8 @@ func TestLoadOutlastsCapture(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Counting the uncaptured commits does not fail while an application repeatedly truncates the WAL.
+// Uncaptured, which counts the commits that have not been shipped yet, does not fail while an application
+// repeatedly truncates the WAL.
 func TestCountWhileTruncated(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -14,12 +14,14 @@ import (
 // Rewritten is the error for pages of the database file that differ from the captured content although no
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
-	// Pages lists up to 4096 differing pages in ascending order. It omits the pages that the caller has
-	// accepted with [Capture.Ignore]. The list can be empty if the Built field is true.
+	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. Pages that the caller
+	// has passed to [Capture.Ignore] are left out, so the list can be empty.
 	Pages []uint32
-	Built bool // an uncaptured commit modified a page that had been overwritten outside SQLite
-	// Sum is the database checksum that results from applying the external changes in Pages to the captured
-	// content. It is 0 if it was not computed.
+	// Built is true if an application has built on the damage: it committed a change to a page that had been
+	// overwritten outside SQLite. That commit has not been shipped.
+	Built bool
+	// Sum is the checksum of the database as last shipped, but with the listed pages replaced by their current
+	// content in the file. It is 0 if it was not computed.
 	Sum walstream.Checksum
 }
 
@@ -38,13 +40,12 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below checks the database file underneath the WAL for changes made outside SQLite. It returns the sampled
-// pages that do not match their checksums in table. The table must describe the commit that ends at the given
-// WAL frame.
+// Below spot-checks the main database file for changes made outside SQLite. It returns the sampled pages that
+// do not match their checksums in table. The table must describe the database as of the commit that ends at the
+// given WAL frame.
 //
-// The sample is page 1 and about sampleSize evenly spaced pages. A page is skipped if its newest version is
-// only in the WAL, because readers then ignore the version in the file. A page is also skipped if a later
-// commit has changed it.
+// The sample is page 1 and about sampleSize evenly spaced pages. Below skips a page if its newest version is
+// only in the WAL, or if a later commit has changed it.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -70,8 +71,8 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	return mismatched, nil
 }
 
-// comparison compares the pages of a database file with a checksum table. The table holds the expected
-// checksums as of the given WAL frame.
+// comparison checks the pages of a database file against a table of expected checksums. Its frame field is the
+// last WAL frame that the table reflects.
 type comparison struct {
 	db    *sqlitedb.DB
 	table *pagesum.Table
@@ -143,9 +144,12 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore lets capture continue although the given pages, reported in a [Rewritten] error, were changed outside
-// SQLite. Capture still fails with [ErrRewritten] if it finds that a commit has modified one of these pages.
-// Ignoring page 1 is not reliable, because a separate check of that page still reports the difference.
+// Ignore tells the Capture to tolerate pages that were changed outside SQLite, so that it can continue after a
+// [Rewritten] error. If it later finds a commit that modifies one of these pages, it fails with [ErrRewritten]
+// again.
+//
+// Ignore is unreliable for page 1. An idle Capture checks that page separately, without consulting the ignored
+// pages.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -163,12 +167,14 @@ func (c *Capture) Ignored() []uint32 {
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked builds the [*Rewritten] error for pages that were overwritten outside SQLite. It omits the
-// pages that were accepted with [Capture.Ignore], and returns nil if there is nothing to report. The last
-// argument is true if a commit is already known to have modified an overwritten page.
+// rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite, or nil if there
+// is nothing to report. It leaves out the pages that were passed to [Capture.Ignore].
+//
+// The caller passes true if it knows that an application has since committed a change to an overwritten page.
+// That is an error even for an ignored page.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	// Check whether a commit has modified a page that was overwritten outside SQLite. Such a commit may have
-	// arrived while the caller was comparing pages.
+	// The caller has found pages that were overwritten outside SQLite. During its search, an application may
+	// have committed a change to one of them, so check for such a commit now.
 	if !built {
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
@@ -186,18 +192,21 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// If a commit has modified a page that was overwritten outside SQLite, remember the error. The next
-	// checkpoint copies the committed page over the overwritten one, and the damage can then no longer be
-	// detected.
+	// A commit that is based on an overwritten page must not be shipped. The next checkpoint replaces the
+	// overwritten page and so destroys the evidence. Store the Rewritten error, so that later checks keep
+	// returning it.
 	if built {
 		c.tainted = found
 	}
 	return found
 }
 
-// commitOnBadPageLocked reports whether an uncaptured commit is based on a page that was overwritten outside
-// SQLite. For each page that the new commits modify, it compares the old version in the database file with the
-// last captured checksum. It skips a page if the file may not hold the old version.
+// commitOnBadPageLocked reports whether a new commit in the WAL has modified a page that was previously
+// overwritten outside SQLite. Such a commit may contain corrupt data.
+//
+// Until a checkpoint copies the commit, the database file normally holds the previous version of each modified
+// page. The function checks that version against its expected checksum. It skips pages for which the file may
+// legitimately hold a different version.
 func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
@@ -218,12 +227,13 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			// The new commit read this page from the WAL, so damage in the database file cannot have affected
-			// it.
+			// The previous version of this page is in the WAL and not checkpointed yet. The application
+			// therefore read the page from the WAL, and damage to the database file cannot have affected it.
 			continue
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
-			// A mismatch would prove nothing here: the database file may never have received the last captured
-			// version of this page. A partial checkpoint skips a page that has a newer frame in the WAL.
+			// A checkpoint that stops partway through the WAL skips any page that has a newer frame beyond that
+			// point. The database file may therefore hold an outdated version of this page, and a wrong
+			// checksum would not prove damage.
 			continue
 		}
 		// A checkpoint may already have copied this frame into the database file, replacing the older version

@@ -53,8 +53,8 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	// ErrReplaced.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			// Drop ErrRewritten. It came from a page comparison that relied on the damaged WAL, so it may be
-			// wrong.
+			// ErrRewritten claims that the database file was changed outside SQLite. The check behind that
+			// claim relies on the WAL, which has turned out to be damaged. Report only the WAL damage.
 			err = nil
 		}
 		err = errors.Join(damaged, err)
@@ -176,9 +176,9 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	return l, nil
 }
 
-// releaseIdleResources frees the buffers and the descriptor that an idle database does not need. It does
-// nothing if there are new commits. If part of the WAL is not checkpointed yet, it may start a checkpoint
-// instead, so that a later call can free the resources.
+// releaseIdleResources frees the buffers and a file descriptor that an idle database does not need. It frees
+// them only once all commits have been shipped and checkpointed. If only the checkpoint is missing, it may
+// start one and leave the freeing to a later call.
 func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -211,8 +211,8 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 	return err
 }
 
-// pollLocked ships new commits and updates the read lock. If neither is needed, it only checks the database
-// file for writes that bypassed SQLite.
+// pollLocked ships new commits, and switches to a different WAL read lock if that suits the state of the WAL
+// better. If neither is needed, it only checks the database file for writes that bypassed SQLite.
 func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
@@ -226,12 +226,13 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied busy-waits for a running checkpoint of a long WAL to finish. It then immediately switches to read
-// lock 0, so that the next commit can restart the WAL. If that commit comes before the switch, it extends the
-// WAL instead and triggers another checkpoint.
+// awaitCopied helps a long WAL to restart. A commit can restart the WAL only if a checkpoint has copied every
+// frame and the Capture has then switched to WAL read lock 0. A commit that arrives before the switch is
+// appended to the WAL, and another checkpoint is needed. To switch as early as possible, awaitCopied busy-waits
+// for a running checkpoint to finish.
 //
-// awaitCopied gives up after longestCopy. It does not wait if the machine has only one CPU, or if another
-// Capture with the same Watcher is busy-waiting.
+// It gives up after longestCopy. It does not wait if the machine has only one CPU, or if another Capture with
+// the same Watcher is busy-waiting.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -244,8 +245,8 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	// Remember this wal-index header, so that we do not busy-wait again until the WAL changes. A checkpoint may
-	// take minutes.
+	// A checkpoint may take minutes, so busy-wait for it only once. The saved wal-index header makes later
+	// calls return early until the WAL changes.
 	c.awaited = l.header
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
@@ -310,13 +311,13 @@ func (c *Capture) nextPollDelay(l pollResult, resting bool, p *pacer, t *filewat
 	return min(wait, max(time.Until(p.lastArm.Add(p.interval)), 0)), nil
 }
 
-// inProgressDelay shortens the given poll delay if a writer or checkpointer is active or has just finished.
-// Their last step updates the memory-mapped wal-index. inotify does not report that update, so only a poll can
-// detect it.
+// inProgressDelay shortens the delay before the next poll of the WAL if a commit or a checkpoint is under way.
+// Both end by updating the memory-mapped wal-index. inotify does not report that update, so only polling can
+// detect it. The delay is also shortened if the wal-index has already changed since the last poll.
 func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (time.Duration, error) {
-	// Check for an active writer even if this poll has just captured a commit. The next commit's frames may
-	// have been written before the inotify watch was armed. Its update of the wal-index header causes no
-	// notification either.
+	// Check for an active writer even if this poll has just found a commit. The next transaction may have
+	// written all its WAL frames before the inotify watch was enabled. In that case, no notification will
+	// announce its commit.
 	writing, err := c.lockHeld(sqlitefile.LockWrite, true)
 	if err != nil {
 		return 0, err
@@ -344,11 +345,11 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running, by testing the checkpoint lock. If its argument is false, it
-// skips the test and returns false.
+// copying reports whether a checkpoint is running, by testing SQLite's checkpoint lock. A caller that does not
+// need the answer passes false, which skips the system call and returns false.
 //
-// It also returns false while this DB holds the lock to keep the application from checkpointing. Only our own
-// checkpoints can run then, and they trigger a poll when they finish.
+// The result is also false while the Capture has reserved that lock to keep applications from checkpointing.
+// Only the Capture's own checkpoints can run then, and they trigger a poll of the WAL when they finish.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
@@ -392,11 +393,11 @@ func (c *Capture) checkWAL() error {
 	return err
 }
 
-// checkFileLocked checks the database file for writes that bypassed SQLite, and compares page 1 with its last
-// captured checksum. It returns ErrFenced if page 1 marks the database as read-only.
+// checkFileLocked checks the file of an idle database for writes that bypassed SQLite. It also reads page 1,
+// verifies its checksum, and returns ErrFenced if the database header says read-only.
 //
-// The check runs only if the WAL is fully checkpointed and we hold read lock 0. That lock keeps checkpoints
-// from changing the file.
+// It does nothing unless the WAL is fully checkpointed and the Capture holds WAL read lock 0. That lock keeps
+// checkpoints from changing the file.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil

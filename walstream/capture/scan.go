@@ -12,7 +12,7 @@ import (
 // Difference lists the pages of a database snapshot that do not match their expected checksums. It reads the
 // content of those pages from the snapshot on demand.
 type Difference struct {
-	// Marked reports that page 1 marks the database as read-only (fenced).
+	// Marked is true if the read-only flag is set in the snapshot's database header.
 	Marked bool
 
 	snapshot *sqlitedb.Snapshot
@@ -51,7 +51,8 @@ func Scan(ctx context.Context, s *sqlitedb.Snapshot, table *pagesum.Table) (*Dif
 // Len returns how many pages differ.
 func (d *Difference) Len() int { return len(d.pages) }
 
-// Empty reports whether the scanned snapshot has the expected size and no differing pages.
+// Empty reports whether the database snapshot is exactly as expected: it has the expected number of pages, and
+// every page matches its expected checksum.
 func (d *Difference) Empty() bool {
 	return len(d.pages) == 0 && d.snapshot.PageCount() == d.table.PageCount()
 }
@@ -84,7 +85,9 @@ func (d *Difference) Update() *pagesum.Update {
 	return u
 }
 
-// Few reports whether only one or two pages differ, while page 1 and the database size are unchanged.
+// Few reports whether a database snapshot deviates only slightly from its expected checksums: one or two pages
+// do not match. It returns false if page 1 is among them, or if the snapshot does not have the expected number
+// of pages.
 func (d *Difference) Few() bool {
 	return len(d.pages) > 0 && len(d.pages) <= 2 && d.pages[0].no != 1 && d.snapshot.PageCount() == d.table.PageCount()
 }

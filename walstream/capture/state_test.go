@@ -37,8 +37,8 @@ func runUntilError(t *testing.T, c *capture.Capture, run func(context.Context) e
 	return err
 }
 
-// newRebasedFixture returns a fixture whose Capture has shipped the initial database with Rebase, but is
-// not running.
+// newRebasedFixture returns a fixture whose Capture has already shipped the initial content of the database.
+// The Capture is not running, so it does not poll for new commits.
 func newRebasedFixture(t *testing.T, change func(*capture.Config)) *fixture {
 	w := newFixture(t, newDatabase(t))
 	w.newCapture(change)
@@ -150,7 +150,8 @@ func TestResumeDuringVacuum(t *testing.T) {
 func TestFlushAtRestart(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
-	// Without fsync the WAL restarts more often.
+	// Turn off fsync to speed up commits and checkpoints. The WAL then restarts more often, which gives the
+	// race more chances to occur.
 	wait := startApp(t, appSpec{Path: w.path, Workload: "small", Sync: "OFF", Auto: 2})
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -389,7 +390,8 @@ func TestManyDatabases(t *testing.T) {
 	}
 }
 
-// New rejects an invalid Config, and Run fails before Resume.
+// New rejects an invalid Config, and Run returns ErrNotResumed if it is called on a Capture that has not been
+// initialized with Resume.
 func TestMisuse(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.newCapture(nil)

@@ -112,7 +112,8 @@ func (w *fixture) requireUnsealed() {
 // those frames before any regular poll of the WAL does.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
-	// The long interval prevents polls of the WAL while Snapshot waits for the write lock.
+	// Snapshot must be the first to read the commit below. While it waits for the write lock, it polls the WAL
+	// once per Interval, so make that interval too long for a poll to occur.
 	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour })
 	run, kill := openShell(t, w.path)
 	run(unsealedSQL)
@@ -131,7 +132,8 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.requireUnsealed()
 	kill()
-	// Snapshot has shipped the commit, but its WAL frames still lack checksums. Close must add them.
+	// A bug in SQLite up to 3.49 has left some WAL frames of the commit without checksums. The commit has
+	// already been shipped, but Close must still add them.
 	if err := w.c.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -146,8 +148,8 @@ func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	// SQLite omits WAL checksums in the second transaction. Until they are added, WAL recovery would keep only
-	// row 0.
+	// The second transaction triggers a bug in SQLite up to 3.49, which leaves some of its WAL frames without
+	// checksums. Until the Capture adds them, WAL recovery would discard that transaction and keep only row 0.
 	run("insert into log values(0);" + unsealedSQL + "commit;")
 	w.requireUnsealed()
 	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })

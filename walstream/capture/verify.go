@@ -12,8 +12,8 @@ import (
 // fileState records the checkpoint progress and the database file's change time and size. If the file changes
 // without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
-	// at is when the periodic spot check for pages overwritten outside SQLite last came due. It is not updated
-	// while capture holds read lock 0, which blocks checkpoints and makes the spot check unnecessary.
+	// The at field schedules the periodic check of a few pages for writes that bypassed SQLite. The next check
+	// is due Config.Poll after this time.
 	at                  time.Time
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
@@ -21,9 +21,8 @@ type fileState struct {
 }
 
 const (
-	// activeSamplePages is roughly how many pages each periodic spot check verifies, to detect writes that
-	// bypass SQLite. The check runs at most once per Config.Poll, while checkpoints can change the database
-	// file.
+	// activeSamplePages is roughly how many pages a periodic spot check compares with their checksums, to
+	// detect writes that bypass SQLite. The check runs at most once per Config.Poll.
 	activeSamplePages = 8
 	// samplePages is roughly how many pages are verified against their checksums in Resume and when the
 	// database becomes idle.
@@ -33,13 +32,13 @@ const (
 	writeSettleTime = 50 * time.Millisecond
 )
 
-// verifyFileLocked returns a [*Rewritten] if it finds that the database file does not match the captured
-// content. It runs before new commits are read from the WAL. If cp overwrites the file, a running application
-// reads a mixture of two databases, and its commits must not be shipped.
+// verifyFileLocked returns a [*Rewritten] if it finds that the database file was changed outside SQLite. It
+// runs before new commits are read from the WAL. If cp overwrites the file, a running application reads a
+// mixture of two databases, and its commits must not be shipped.
 //
-// The file's timestamp cannot distinguish an external write from a checkpoint at about the same time. The pages
-// that new commits modify are therefore checked as well. All pages are compared only if there is a sign of an
-// external write.
+// It starts with two cheap checks. One looks for an unexplained change of the file's timestamp, but a
+// checkpoint at about the same time can hide that change. The other verifies the pages that new commits modify.
+// Only a sign of an external write leads to a comparison of all pages.
 func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.tainted != nil {
 		return c.tainted
@@ -67,11 +66,11 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 // detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It compares
 // the file's change time and size with their previous values, and reports each change only once.
 //
-// Unless we hold read lock 0, checkpoints also change those values and can hide such a write. In that case it
-// also verifies the checksums of a few pages, at most once per Config.Poll.
+// A checkpoint also changes those values, and can hide such a write. Whenever checkpoints are allowed to run,
+// the function therefore also verifies a few page checksums, at most once per Config.Poll.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	// Read lock 0 blocks checkpoints. While we hold it, any change to the database file is a write that
-	// bypassed SQLite.
+	// mayRestart means that the Capture holds WAL read lock 0, which blocks checkpoints. Any change to the
+	// database file is then a write that bypassed SQLite.
 	if c.hold.mayRestart() {
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
@@ -85,9 +84,9 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// While a checkpoint runs, the database file's change time and size (now.file) are reported as zero. If the
-	// checkpoint has copied nothing yet, keep their previous values. A later call can then still compare
-	// against them to detect a write that bypassed SQLite.
+	// currentFileState leaves the database file's change time and size zero while a checkpoint runs. If that
+	// checkpoint has copied nothing yet, carry over the previous values. The next check for writes that
+	// bypassed SQLite needs them as its baseline.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}
@@ -103,8 +102,9 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	return len(some) > 0, err
 }
 
-// writtenSince reports whether a process bypassed SQLite between the given earlier state and q. That is the
-// case if the database file changed while no checkpoint made progress.
+// writtenSince compares q with an earlier state of the database file, and reports whether the file changed
+// although no checkpoint made progress. Such a change means that a process wrote to the file without using
+// SQLite.
 func (q fileState) writtenSince(since fileState) bool {
 	return q.file != since.file && q.sameCheckpoint(since) && since.file != (sqlitedb.Stamp{})
 }
@@ -150,9 +150,9 @@ func (c *Capture) awaitWritesDone(ctx context.Context, last sqlitedb.Stamp) (sql
 	}
 }
 
-// sampleLocked compares about samplePages pages of the database file with their last captured checksums. It
-// runs in Resume and when the database becomes idle. It can find small writes that bypassed SQLite and went
-// unnoticed while the database was busy.
+// sampleLocked spot-checks the database file by comparing about samplePages pages with their expected
+// checksums. It can find writes that bypassed SQLite and went unnoticed earlier. It runs when the Capture
+// resumes and when the database becomes idle.
 func (c *Capture) sampleLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	mismatched, err := comparison{c.db, c.table, c.at.frame}.sample(ctx, h, samplePages, c.reader.buffer())
 	if err != nil || len(mismatched) == 0 {

@@ -19,24 +19,32 @@ const noLock = -1
 //     stop. walHold prefers a lock whose mark is unused, so that every frame can be checkpointed.
 //   - Lock 0 prevents checkpoints, and lets the WAL restart once.
 type walHold struct {
-	db        *sqlitedb.DB
-	held      int  // index of the read lock, or noLock
-	markInUse bool // the held lock's read mark is set to a frame, so checkpoints cannot copy beyond that frame
+	db   *sqlitedb.DB
+	held int // index of the read lock, or noLock
+	// markInUse is true if the held read lock limits checkpoints. They must then stop at the WAL frame that
+	// SQLite has recorded for that lock, called its read mark.
+	markInUse bool
 
-	// file is the change time and size of the database file. It is recorded when read lock 0 is acquired, and
-	// again after a write that bypassed SQLite.
+	// The file field is the baseline for detecting writes that bypass SQLite. It holds the database file's
+	// change time and size from when WAL read lock 0 was acquired. That lock blocks checkpoints, so any later
+	// change is such a write. The baseline is renewed after each detected write.
 	file sqlitedb.Stamp
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
 
-// mayRestart reports whether read lock 0 is held. That lock lets a fully checkpointed WAL restart, but blocks
-// checkpoints. New frames therefore cannot be checkpointed, so the WAL cannot restart a second time.
+// mayRestart reports whether SQLite is allowed to restart the WAL, which is the case while h holds WAL read
+// lock 0.
+//
+// The lock allows only one restart. Another restart would need a checkpoint of the new frames, and lock 0
+// blocks checkpoints.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether the held read lock is already the preferred one. The argument is true if the whole WAL
-// has been checkpointed. In that case the preferred lock is lock 0, which lets the WAL restart. Otherwise it is
-// any other lock that does not limit checkpoints.
+// isBest reports whether h already holds the right WAL read lock. The caller passes true if the WAL is fully
+// checkpointed.
+//
+// A fully checkpointed WAL calls for lock 0, which lets the WAL restart. Otherwise the right lock is one that
+// lets a checkpoint copy every frame.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
@@ -51,12 +59,12 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// Each available read lock has its read mark set, and checkpoints must stop at the mark of a held lock.
-		// Accept such a lock for now, and choose the highest-numbered one.
+		// Every available read lock has a read mark: a WAL frame at which checkpoints must stop while the lock
+		// is held. Accept that limit for now, and take the highest-numbered lock.
 		//
-		// A checkpoint clears the stale marks of unheld locks in ascending order, so it can clear a lower one
-		// before it blocks on ours. A later call then switches to that lower lock, and the checkpoint
-		// continues.
+		// The number matters because a checkpoint visits the locks in ascending order, and clears the stale
+		// marks of those that are free. It can thus clear a lower lock's mark before it reaches our lock and
+		// waits. The next call switches to that lower lock, and the checkpoint continues.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -68,9 +76,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	return true, h.unlock(last)
 }
 
-// tryLock acquires the highest available read lock that the callback accepts, other than lock 0 and the one
-// already held. It returns noLock if there is none. It asks the callback again after locking, because a lock's
-// read mark can change until the lock is held.
+// tryLock acquires an additional WAL read lock and returns its number, or noLock if none is suitable. It tries
+// locks 4 down to 1, and the callback decides which of them are suitable. A lock's state can change until the
+// lock is held, so tryLock asks the callback again after acquiring it.
 func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	for i := sqlitefile.ReadLocks - 1; i > 0; i-- {
 		if i == h.held || !wanted(i) {
@@ -105,7 +113,8 @@ func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.held == noLock || index.Backfill() != at.MaxFrame {
 		return false, nil
 	}
-	// The checkpoint that copied the last frames may still hold lock 0 for a moment.
+	// A checkpoint holds WAL read lock 0 exclusively while it copies frames. It may not have released the lock
+	// yet, so this attempt can fail.
 	ok, err := sqlitefile.TryLock(h.db.Shm(), sqlitefile.LockRead(0), 1, false)
 	if !ok || err != nil {
 		return false, err

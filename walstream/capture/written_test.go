@@ -13,9 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// Flush detects that cp overwrote the database file with an older version, even though page 1 is unchanged. It
-// returns an error and ships no later commit. After Ignore is called with the overwritten pages, capture
-// continues, unless the later commit modified such a page. A chmod of the file causes no error.
+// A Capture detects that cp has overwritten the database file with an older copy, even though page 1 is
+// unchanged. A mere chmod of the file causes no error.
+//
+// The test makes one commit after the cp. Flush must fail and must not ship that commit. The test then tells
+// the Capture to ignore the overwritten pages. Flush must now ship the commit, unless the commit modified one
+// of those pages.
 func TestOlderCopyPutBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -24,7 +27,8 @@ func TestOlderCopyPutBack(t *testing.T) {
 	for _, file := range []struct {
 		pages  int // number of pages that differ between the database and its older copy
 		commit string
-		// built is true if the test's commit modifies a page that was overwritten by the older copy.
+		// The test overwrites the database file with a backup and then commits. built is true if that commit
+		// modifies a page that the backup has reverted.
 		built bool
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
 		w := newFixture(t, newDatabase(t))
@@ -103,9 +107,9 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// Flush keeps failing and ships nothing after cp overwrites the database file with an older version. In this
-// test, the WAL has frames that are not checkpointed. The error reports whether the next commit modified an
-// overwritten page.
+// A Capture stops shipping commits after cp overwrites the database file with an older copy, even if the WAL is
+// not fully checkpointed. The test commits once after the cp, and every attempt to ship that commit must fail.
+// The error's Built field must be true exactly if the commit modified a page that cp had reverted.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))

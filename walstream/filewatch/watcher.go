@@ -15,30 +15,32 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// These are the inotify masks of a watch. armedMask reports writes, and mutedMask omits them. Each reported
-// write slows down the application that writes. If a second write is reported before Arm is called again, the
-// watch therefore switches to mutedMask.
+// A file is watched with one of two inotify masks: armedMask reports writes, and mutedMask does not.
 //
-// The first write does not mute the watch, so an isolated write needs no change of mask. Such a change is a
-// system call that takes about as long as reading a commit from the WAL.
+// Each reported write slows down the writing application, and the user of the watch needs only one notification
+// until it asks for another. The first write sends that notification and leaves the mask alone. If a second
+// write arrives before the user asks again, the watch switches to mutedMask. An isolated write thus avoids a
+// change of mask, which takes about as long as reading a commit from the WAL.
 //
 // IN_ONESHOT would have a similar effect, but the kernel then tears down the watch inside the application's
 // write and wakes kernel threads to free it, every time.
 //
-// IN_ATTRIB and IN_MOVE_SELF report that a file may have been unlinked, renamed, or replaced by another.
+// Both masks include IN_ATTRIB and IN_MOVE_SELF, which report that a file may have been unlinked, renamed or
+// replaced.
 const (
 	mutedMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
 	armedMask = mutedMask | unix.IN_MODIFY
 )
 
-// maxSleepers limits the number of threads per Watcher that sleep in [Target.Nap] at the same time.
+// maxSleepers limits how many OS threads per Watcher may be blocked in nanosleep at the same time. [Target.Nap]
+// uses that system call for waits that are too short for a Go timer.
 const maxSleepers = 4
 
 // Watcher watches the files of many databases for changes through one inotify descriptor. It is safe for
 // concurrent use.
 type Watcher struct {
-	// f is the inotify descriptor. It is nil until one can be opened, which the user's limit of inotify
-	// instances can delay. f and fd are set once, under mu, and do not change afterwards.
+	// f is the inotify descriptor. Linux limits the number of inotify instances per user, so f may stay nil
+	// until an instance becomes available. f and fd are set once, under mu, and do not change afterwards.
 	f        *os.File
 	fd       int           // f's descriptor number, stored because calling f.Fd would put f in blocking mode
 	sleepers chan struct{} // semaphore that limits how many threads sleep in Target.Nap
@@ -59,16 +61,18 @@ type watch struct {
 	target        *Target
 	path          string // a /proc/self/fd path, which refers to the open file even after a rename
 	armed         bool   // the next write to the file sends a notification on Target.C
-	reportsWrites bool   // the kernel's mask includes IN_MODIFY
+	reportsWrites bool   // the file's inotify watch currently subscribes to write events (IN_MODIFY)
 	wd            int32  // watch descriptor; valid while the watch is in the Watcher's map
 }
 
 // Target represents the watched files of one database.
 type Target struct {
-	w     *Watcher
-	C     chan struct{} // receives a value when a file changes after Arm, or when Wake is called
-	files [2]watch      // the watches on the -wal file and the database file, in that order
-	moved bool          // a file may have been renamed or unlinked; guarded by w.mu
+	w *Watcher
+	// C receives a value when a watched file changes, or when [Target.Wake] is called. Notifications of writes
+	// must be requested each time by calling [Target.Arm].
+	C     chan struct{}
+	files [2]watch // the watches on the -wal file and the database file, in that order
+	moved bool     // a file may have been renamed or unlinked; guarded by w.mu
 }
 
 // NewWatcher opens an inotify descriptor. Start the Watcher with [Watcher.Run] and release it with
@@ -252,8 +256,8 @@ func (t *Target) Nap(d time.Duration) bool {
 	return true
 }
 
-// Arm enables notification of the next write to either file. Changes made before Arm returns may not be
-// reported, so check the files afterwards.
+// Arm requests a notification on t.C for the next write to the database file or its WAL. Changes made before
+// Arm returns may not be reported, so check the files afterwards.
 func (t *Target) Arm() error {
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()

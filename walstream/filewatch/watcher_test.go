@@ -45,9 +45,9 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// A Target gets one notification per call to Arm, no matter how often a file is written. On the second write,
-// the Watcher turns off the kernel's write events for that file. A rename of the file still causes a
-// notification.
+// Arm requests a notification for the next write to a file, and further writes send none. Since nobody needs
+// their events, the Watcher unsubscribes from the file's inotify write events when they arrive. A rename of the
+// file still sends a notification.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {
@@ -77,7 +77,9 @@ func TestWatcherToldOnce(t *testing.T) {
 		if err := b.Arm(); err != nil {
 			t.Fatal(err)
 		}
-		write(files[3]) // this event is queued after all earlier ones
+		// inotify delivers events in order. Once the notification for this write arrives, the Watcher has
+		// handled all earlier events.
+		write(files[3])
 		awaitWake(t, b, "a write to another database")
 		b.Disarm()
 	}

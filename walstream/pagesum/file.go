@@ -146,8 +146,9 @@ func readSlots(f *os.File) (slot, error) {
 		}
 	}
 	if newest.sequence == 0 && blank < 2 {
-		// Neither header is valid. The first flush writes slot 1, so a torn slot 1 and a blank slot 0 mean that no
-		// flush has completed, and the table is empty. Any other combination is an error.
+		// Neither of the file's two headers is valid. This is harmless if a crash interrupted the very first
+		// flush, which writes header 1. Header 1 is then corrupt, header 0 is still blank, and the file counts
+		// as empty. Any other combination is an error.
 		if blank == 1 && errors.Is(errs[1], ErrCorrupt) {
 			return slot{}, nil
 		}

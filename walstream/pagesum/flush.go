@@ -19,11 +19,12 @@ func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
 
-// FlushCurrent makes the table durable at the position [Table.Current]. Unlike [Table.Flush], it is safe while
-// other goroutines commit. It does nothing if the table has no file or the file is up to date.
+// FlushCurrent writes the page checksums durably to their file, together with the position of the last
+// committed update. Unlike [Table.Flush], it is safe while other goroutines commit updates. It does nothing if
+// there is no file or the file is up to date.
 //
-// If the synced callback is not nil, it is called before anything is written. It must block until the given
-// position is durable in the transaction log. If it returns an error, nothing is written.
+// The optional callback receives that position before anything is written. It must block until the position is
+// durable in the transaction log. If it returns an error, nothing is written.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }

@@ -37,9 +37,12 @@ const (
 	foldBytes = 8 * foldWords
 )
 
-// fold advances the CRC computation by one block of 64 words. s is the current block, and b is the next one.
-// Counting words across both blocks, fold XORs each word i of s into words i+60, i+61, i+63 and i+64 (see
-// [ISO]). It stores the resulting next block in s and leaves b unchanged.
+// fold advances a CRC-64/ISO computation by one block of 64 words. s holds the running state, and b is the next
+// block of input. fold updates s and leaves b unchanged.
+//
+// Think of s and b as one sequence of 128 words. With this polynomial, a word can be dropped without changing
+// the CRC if it is first XORed into the words 60, 61, 63 and 64 places later. fold drops all words of s in this
+// way, and the 64 remaining words become the new s. [ISO] has the derivation.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	// Each word i is XORed into words i+60, i+61, i+63 and i+64. First handle the destinations below 64, which
 	// are in the current block s rather than in the next block.

@@ -27,8 +27,9 @@ func Page(no uint32, data []byte) walstream.Checksum {
 	crc := ISO(0, head[:])
 	if no == 1 && sqlitefile.Mark(data) > sqlitefile.MarkWAL && sqlitefile.Checked(data) {
 		data = slices.Clone(data)
-		// Page 1 ends in a checksum from SQLite's cksumvfs extension, which covers the read-only flag in byte
-		// 18. Clear the flag and update that checksum, so that a replica's page hashes like the primary's.
+		// This database uses SQLite's cksumvfs extension, which stores its own checksum at the end of each
+		// page. On page 1, that checksum depends on the read-only flag in byte 18. Reset the flag and recompute
+		// the stored checksum, so that a replica's page 1 hashes like the primary's.
 		sqlitefile.Normalise(data)
 	}
 	if no == 1 && len(data) > markOffset {

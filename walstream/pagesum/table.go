@@ -34,7 +34,9 @@ type Table struct {
 		position walstream.Position
 		// current is the position passed to the last Update.Commit. Open initializes it from the checksum file.
 		current walstream.Position
-		dirty   map[uint32]struct{} // numbers of the file's 4 KiB blocks of checksums that need flushing
+		// dirty records which parts of the checksum file the next flush must write. Each key is the number of a
+		// 4 KiB block of checksums.
+		dirty map[uint32]struct{}
 	}
 }
 

@@ -209,7 +209,9 @@ func TestOpenDamaged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b := read(t, good) // The header at offset 4096 holds position 1, and the one at offset 0 holds position 2.
+	// A checksum file has two headers, and flushes write them alternately. The first flush above wrote the
+	// header at offset 4096, and the second wrote the newer header at offset 0.
+	b := read(t, good)
 	for name, c := range map[string]struct {
 		change func([]byte) []byte
 		err    error

@@ -2,9 +2,9 @@ package pagesum
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Update is a pending change to a table of page checksums. It computes the database checksum after a
-// transaction before the table is changed. It is not safe for concurrent use, and must be committed or
-// discarded before the next Update begins.
+// Update is a pending change to a table of page checksums. It lets the caller compute the database checksum
+// that a transaction will produce, without changing the table yet. It is not safe for concurrent use, and must
+// be committed or discarded before the next Update begins.
 type Update struct {
 	t         *Table
 	pageCount uint32

@@ -149,9 +149,9 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 	return l, nil
 }
 
-// closeOnCancel calls the given function with l, and closes l's connection if ctx is done in the meantime. If
-// the function then fails, closeOnCancel returns ctx's cause instead of the error, unless the error is
-// errStopped.
+// closeOnCancel runs a callback that uses the connection l. If ctx is done in the meantime, it closes the
+// connection to interrupt the callback. The callback's error is then replaced by ctx's cause. The exception is
+// errStopped, which is returned unchanged.
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)

@@ -95,8 +95,8 @@ func (d *memDB) snapshot(_ context.Context, db string) (*Snapshot, error) {
 					buf[100] ^= 1
 				}
 				if no == 1 {
-					// Mark page 1 as that of a read-only replica. The server must reset this byte before sending the
-					// page.
+					// Simulate a read-only replica, which has the value 76 in byte 18 of its database header.
+					// The server must restore the normal value before it sends the page.
 					buf[18] = 76
 				}
 				buf = buf[d.pageSize:]

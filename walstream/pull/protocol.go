@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// frameType identifies a frame of the pull protocol. The protocol runs over a dedicated connection on which
-// both sides send frames (see link), starting with the client:
+// frameType identifies a frame of the pull protocol. The protocol runs over a dedicated connection. After a
+// hello that negotiates the version, the client makes one of three requests. In the diagram, each message
+// starts with its frame type:
 //
 //	client                              server
 //	hello "lsnode pull", versions   ─▶
@@ -23,17 +24,27 @@ import (
 //	                                ◀─  record …, end (when following, also ping …)
 //	pong                            ─▶
 //
-//	repair database, expired        ─▶
+//	repair database, …              ─▶
 //	                                ◀─  snapshot position and size
 //	compare hashes of ranges        ─▶                    ┐
-//	                                ◀─  differ            │ for each window
-//	sums of ranges that differ      ─▶                    │ of ranges
+//	                                ◀─  differ            │ repeated for each
+//	sums of ranges that differ      ─▶                    │ batch of ranges
 //	                                ◀─  pages …, settled  ┘
 //	                                ◀─  end
 //
-// The server may send an error frame in place of any other, and then closes the connection. After the end
-// of a since request without follow, the client may send another hello and request. Older servers close the
-// connection at that point.
+// A "heads" request asks for the log positions of each database.
+//
+// A "since" request asks for the transactions after a position. With its follow option, the server keeps
+// sending new transactions as they arrive.
+//
+// A "repair" request asks for the pages in which the client's replica differs from the server's database. The
+// client sends a hash of each range of consecutive pages, and the server replies with the ranges that differ.
+// The client sends the page checksums of those ranges. The server sends the differing pages, and ends the batch
+// with a "settled" frame.
+//
+// The server may send an error frame in place of any other, and then closes the connection. After a "since"
+// request without the follow option has ended, the client may send another hello and request. Older servers
+// close the connection at that point.
 type frameType uint8
 
 const (
@@ -67,9 +78,9 @@ var (
 	ErrUnknownDatabase = errors.New("unknown database")
 	// ErrBusy means that the node is serving its maximum number of repairs. Retry later or use another node.
 	ErrBusy = errors.New("node is busy")
-	// ErrExpired means that a repair took so long that the server released its snapshot; see
-	// [ServerConfig.SnapshotAge]. The pages received remain valid, and [Client.Repair] resumes with a new
-	// snapshot.
+	// ErrExpired means that a transfer of database pages took too long. The server reads the pages from a
+	// database snapshot, which it keeps open only for a limited time; see [ServerConfig.SnapshotAge]. The pages
+	// already received remain valid, and [Client.Repair] resumes with a new snapshot.
 	ErrExpired = errors.New("snapshot expired")
 	// ErrRefused means that the node did not understand the request.
 	ErrRefused = errors.New("request refused")
@@ -197,8 +208,9 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 // repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	// expired is the number of the server's snapshots that have timed out during this repair. Each timeout
-	// doubles how long the server holds the next snapshot, up to a limit.
+	// The server sends pages from a database snapshot that it keeps open for a limited time. The expired field
+	// counts how often that time has run out during this transfer. The server doubles the time for each expiry,
+	// up to a maximum.
 	expired uint8
 }
 

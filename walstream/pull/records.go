@@ -13,7 +13,8 @@ const bufferBytes = 4 << 20
 // log. Its memory is reused for the next transaction.
 type RecordBuffer struct {
 	records [][]byte
-	// All is false if a record of the transaction did not fit in the buffer or could not be read.
+	// All is true if the buffer holds every record of the transaction so far. It becomes false when a record
+	// does not fit or cannot be read.
 	All   bool
 	spare [][]byte
 }

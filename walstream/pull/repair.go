@@ -19,7 +19,8 @@ import (
 // caller's page checksums or the serving node's are wrong.
 var ErrChecksum = errors.New("database checksum mismatch")
 
-// Repair describes a request to fetch the pages that a replica lacks, or all pages to seed a new replica.
+// Repair describes a request to fetch database pages from another node. An existing replica receives the pages
+// that are missing or different, and a new replica receives all pages.
 type Repair struct {
 	Database string
 	// Have is the checksum table of the caller's replica. It must not change until Repair returns. Leave it nil
@@ -41,19 +42,23 @@ type Progress struct {
 	Received    uint64 // pages received by this call to Repair; a page received twice counts twice
 }
 
-// maxEmptyRetries is the number of consecutive retries without receiving a page after which a repair fails.
+// maxEmptyRetries limits retries that make no progress. [Client.Repair] gives up once this many retries in a
+// row have received no page.
 const maxEmptyRetries = 3
 
-// Repair fetches the pages needed to make the caller's replica equal to the serving node's database. It
-// compares page checksums and returns one transaction that holds the fetched pages and ends at the node's
-// position. The caller must fill in the transaction's starting position, Pre, which is zero. The pages are
-// stored on disk in q.Spool, and can be iterated repeatedly until the spool is closed. Combined with the
-// caller's pages, they have been verified against the node's checksum.
+// Repair fetches the pages that the caller's replica needs in order to equal the serving node's database. It
+// finds them by comparing page checksums. Before it returns, it verifies that applying them will give the
+// replica the node's database checksum.
 //
-// If the connection breaks or the node's snapshot expires, Repair retries for as long as attempts make
-// progress. After an error the spool retains the received pages, so the caller can resume with any node. Errors
-// include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrProtocol], [ErrLocal], network errors, ctx's cause
-// and [ErrChecksum]. After ErrChecksum the caller should rescan its replica or use another node.
+// The pages are returned as one transaction that ends at the node's position. Repair does not know the
+// replica's position, so the caller must set the transaction's Pre field. The pages are stored on disk in
+// q.Spool, and can be iterated repeatedly until q.Spool is closed.
+//
+// If the connection breaks or the node ends a slow transfer, Repair retries for as long as attempts make
+// progress. After an error q.Spool retains the received pages, so the caller can resume with any node.
+//
+// Errors include [ErrUnknownDatabase], [ErrBusy], [ErrPeer], [ErrProtocol], [ErrLocal], network errors, ctx's
+// cause and [ErrChecksum]. After ErrChecksum the caller should rescan its replica or use another node.
 func (c *Client) Repair(ctx context.Context, q Repair) (*walstream.Txn, error) {
 	if q.Spool == nil || q.Spool.database != q.Database {
 		return nil, fmt.Errorf("repair %s: no spool for this database", q.Database)
@@ -159,8 +164,9 @@ func (a *repairReceiver) begin() error {
 	return nil
 }
 
-// window handles one round of a repair. It compares n ranges of pages with the server, starting at range number
-// first, and receives the pages that differ.
+// window compares one section of the local replica with the serving node's database, and receives the pages
+// that differ. A database is divided into numbered ranges of consecutive pages. The arguments give the
+// section's first range and its number of ranges.
 func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))
@@ -194,9 +200,9 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// receivePages stores pages in the spool until the server has sent all differing pages of the ranges just
-// compared. It rejects page numbers above upTo. Even after an error, it flushes the pages received so far to
-// the spool, so that a retry need not fetch them again.
+// receivePages receives pages from the server and stores them on disk, until the server signals the end of the
+// current batch. It rejects page numbers above upTo. Even after an error, it writes out the pages received so
+// far, so that a retry need not fetch them again.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {

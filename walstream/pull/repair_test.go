@@ -96,7 +96,7 @@ func TestRepairOfAnotherSize(t *testing.T) {
 			own.Resize(uint32(test.own))
 			for no := uint32(1); no <= uint32(test.own); no++ {
 				if own.Get(no) == 0 || no%97 == 1 {
-					// give the client a checksum that differs from the server's
+					// Give this page a wrong checksum on the client, so that the server has to send the page.
 					own.Set(no, walstream.ChecksumFlag|walstream.Checksum(no))
 				}
 			}
@@ -121,8 +121,8 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	// connections.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// connsLeft is how many more connections the simulated client process may open. Once none are left, dialing
-	// cancels the transfer, as if the process had died.
+	// These two variables simulate a crash of the client process. The client may open connsLeft more
+	// connections. The dial after that calls die, which cancels the transfer.
 	var die context.CancelFunc
 	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {

@@ -61,8 +61,7 @@ type repairSender struct {
 	expiry time.Time // when the snapshot expires
 
 	buf []byte // read buffer for pages
-	// batch collects pages for the next frame. It is sent when it is full, or when all differing pages found so
-	// far have been added.
+	// batch collects encoded database pages, so that several can be sent to the client in one message.
 	batch []byte
 	pack  walstream.Packer
 }
@@ -86,9 +85,12 @@ func (d *repairSender) run(ctx context.Context, db string) error {
 	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
-// window handles one round of a repair, which covers n ranges of pages starting at range number first. It
-// compares the client's hash of each range with the snapshot's. For the ranges that differ, it receives the
-// client's page checksums and sends the differing pages.
+// window compares one section of the server's database with the client's replica, and sends the pages that
+// differ. A database is divided into numbered ranges of consecutive pages. The arguments give the section's
+// first range and its number of ranges.
+//
+// The client starts by sending one hash per range. It sends individual page checksums only for the ranges whose
+// hashes do not match.
 func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {
@@ -152,8 +154,9 @@ func (d *repairSender) localSums(n uint32) ([]walstream.Checksum, error) {
 	return sums, nil
 }
 
-// receiveSums receives the client's checksums for the ranges that differ. It reads them all before any page
-// is sent, so that client and server cannot deadlock by both blocking in a send.
+// receiveSums receives the client's page checksums for each range of pages in which its replica differs from
+// the server's database. It reads them all before the server sends any page. Otherwise both sides could block
+// in a send and deadlock.
 func (d *repairSender) receiveSums(first uint32, n int, differ bitmap) ([][]walstream.Checksum, error) {
 	theirs := make([][]walstream.Checksum, n)
 	for i := range n {

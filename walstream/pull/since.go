@@ -25,9 +25,12 @@ type Since struct {
 // Pulled is one transaction pulled from a log. It starts at the position where the previous one ended, and
 // is valid until the next iteration.
 type Pulled struct {
-	// Txn is the transaction. If it has several records (the Record field is nil), its pages are streamed from
-	// the connection. The caller can then iterate only once, over either Txn.Pages or [Pulled.Records]. The
-	// checksum in Txn.Post is set only after that iteration completes.
+	// Txn is the transaction.
+	//
+	// A large transaction spans several log records, and is streamed from the connection as the caller reads
+	// it. The caller can read it only once, through either Txn.Pages or [Pulled.Records]. Its final database
+	// checksum, in Txn.Post, is set only after it has been read to the end. A nil Record field identifies such
+	// a transaction.
 	Txn *walstream.Txn
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte

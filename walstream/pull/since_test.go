@@ -423,7 +423,9 @@ func TestServerOfLaterVersion(t *testing.T) {
 			err = l.sendNow(frameHello, encodeHello(3, 4))
 		}
 		if err != nil {
-			ours.Close() // makes the client fail, which the test reports
+			// The fake server has failed. Close the connection, so that the client stops waiting and the test
+			// fails on the unexpected error.
+			ours.Close()
 		}
 	}()
 	err := sendRequest(newLink(theirs, wiretest.Timeout), frameHeads, nil)

@@ -245,8 +245,8 @@ func (s *Spool) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush writes the buffered pages. If it fails, those pages count as absent, even if the spool held an
-// older version of them.
+// flush writes the buffered pages to disk. A failed write may have damaged older stored versions of those
+// pages. After an error, the Spool therefore treats the pages as never received.
 func (s *Spool) flush() error {
 	if len(s.run) == 0 {
 		return nil
@@ -273,8 +273,8 @@ func (s *Spool) flush() error {
 }
 
 // startWriteback is called after each write to the file of received pages. Once writeOutBytes of consecutive
-// pages have accumulated, it asks the kernel to start writing them to disk. So many consecutive pages usually
-// belong to a new replica, whose final fsync then has less to write.
+// pages have accumulated, it asks the kernel to start writing them to disk. A run of that length usually means
+// that a whole new replica is being fetched. Starting early shortens that replica's final fsync.
 func (s *Spool) startWriteback(off, length int64) {
 	if off != s.outTo {
 		s.outFrom = off

@@ -35,8 +35,10 @@ type conn struct {
 // transfer is the state of the read or write in progress. Storing it in the connection avoids allocating a
 // closure for each call.
 type transfer struct {
-	mu    sync.Mutex            // held for a whole Read or Write that uses raw system calls; guards buf, n and errno
-	try   func(fd uintptr) bool // the receive or send method of this transfer
+	mu sync.Mutex // held for a whole Read or Write that uses raw system calls; guards buf, n and errno
+	// try is the callback for [syscall.RawConn] that attempts the system call. It is set once, to this struct's
+	// receive method for reads or its send method for writes.
+	try   func(fd uintptr) bool
 	buf   []byte
 	n     int // bytes transferred
 	errno syscall.Errno

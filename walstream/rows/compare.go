@@ -21,19 +21,18 @@ type comparison struct {
 	// table is new or its definition is unchanged.
 	from        []int
 	sameRecords bool // True if equal record bytes decode to equal rows in the old and the new table.
-	// True if an unchanged page holds the same rows in the old and the new table, so that common subtrees can
-	// be skipped.
+	// canPrune is true if the comparison may skip unchanged subtrees that the old and the new b-tree share.
+	// That is not always safe: after a schema change, for example, the same bytes can decode to different rows.
 	canPrune bool
 	pruned   bool // At least one subtree common to both trees was skipped.
 }
 
-// diffTrees compares the b-trees with the given root pages and emits the row changes. A root of 0 means that
-// the tree does not exist.
+// diffTrees compares the old and the new b-tree of a table, given their root pages, and emits the row changes.
+// A root of 0 means that the tree does not exist.
 //
-// It holds one level of each tree as a list of items in key order. Levels are numbered from the leaves, so the
-// taller tree is expanded alone until both lists are at the same height. At each level from there on, align
-// removes the unchanged subtrees that both trees share (if c.canPrune allows it), and expand descends into the
-// rest. At the leaves, join compares the remaining rows.
+// It descends both trees one level at a time. If one tree is taller, it first descends that tree alone until
+// both are at the same height. At each level from there on, it discards the unchanged subtrees that the trees
+// share, if c.canPrune allows it. At the leaves, it compares the rows that remain.
 func (c *comparison) diffTrees(before, after uint32) error {
 	var olds, news []item
 	ho, hn := 0, 0
@@ -55,7 +54,9 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
-		var inOld, inNew []bool // for each item of olds and news, whether the other tree has it too
+		// These slices mark the subtrees and cells at this level that occur in both the old and the new b-tree.
+		// inOld runs parallel to the old tree's list, and inNew to the new tree's list.
+		var inOld, inNew []bool
 		if level {
 			olds, news, inOld, inNew = c.align(olds, news)
 		}
@@ -81,9 +82,11 @@ func (c *comparison) diffTrees(before, after uint32) error {
 	return c.join(olds, news)
 }
 
-// align takes one level of the old b-tree and the same level of the new b-tree, and removes the unchanged
-// subtrees that both contain. It returns the remaining old and new items and, for each item, whether the other
-// tree has it too.
+// align prunes one level of a table's old b-tree and the same level of its new b-tree. It drops each subtree
+// that occurs in both trees and contains no changed page, and returns the remaining items.
+//
+// A remaining item can still occur in both trees, for example a subtree that contains a changed page. inOld and
+// inNew mark those items.
 //
 // Shared items have the same order in both trees, so align matches the common prefix and suffix directly and
 // needs a map only for the middle.
@@ -143,11 +146,12 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 }
 
 // expand takes one level of a b-tree and returns the level below. It replaces each interior page with its
-// children and, in a WITHOUT ROWID table, its cells. It also queues updates to the tracker's map from each page
-// to its parent. isNew is true if the tree is the version after the commits.
+// children and, in a WITHOUT ROWID table, its cells. It also queues updates to the cached parent of each page.
+// isNew is true for the new version of the tree.
 //
-// both[i] is true if the old and the new tree share item i. If the commits did not write such a page, expand
-// keeps only the children and cells that lead to a written page, because the others cannot differ.
+// The slice of flags marks the pages that the old and the new tree share. If a shared page is itself unchanged,
+// the trees can differ only at changed pages below it. expand then keeps only the children and cells that lead
+// to those pages.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

@@ -36,12 +36,16 @@ func describeTable(name, sql string, root uint32, text encoding) (*Table, error)
 	return t, nil
 }
 
-// scratch is a private in-memory database. It has one table with one row, whose record has a single field.
+// scratch is a private in-memory database that is used to parse CREATE TABLE statements. It has one table with
+// one row, whose record has a single field.
 //
-// A CREATE TABLE statement from a database file is untrusted, so it is never executed. Instead it replaces
-// the definition of that table in sqlite_schema, and SQLite loads it as it does when it opens a file. SQLite
-// then runs no further statement, rejects CREATE TABLE AS SELECT, evaluates no CHECK constraint or
-// generated column, and accepts collations and functions that only the application has.
+// A statement from a database file is untrusted, so it is never executed. Instead it is written into
+// sqlite_schema as the definition of the scratch table. SQLite then loads it as it loads the schema of any
+// file.
+//
+// When SQLite loads a schema, it ignores any statement after the first and rejects CREATE TABLE AS SELECT. It
+// evaluates no CHECK constraint or generated column. It also accepts collations and functions that only the
+// application has.
 type scratch struct{ conn *sqlite3.SQLiteConn }
 
 func openScratch(text encoding) (scratch, error) {
@@ -58,8 +62,8 @@ func openScratch(text encoding) (scratch, error) {
 	return db, nil
 }
 
-// define overwrites the name and CREATE statement of the scratch database's only table in sqlite_schema. If
-// the statement is invalid, the next query fails.
+// define gives the only table in db a new name and a new CREATE statement, by editing sqlite_schema directly.
+// If the statement is invalid, the next query fails.
 func (db scratch) define(name, sql string) error {
 	_, err := db.conn.Exec("PRAGMA writable_schema=ON; UPDATE sqlite_schema SET name=?, tbl_name=?, sql=?; "+
 		"PRAGMA writable_schema=RESET", []driver.Value{name, name, sql})
@@ -108,8 +112,8 @@ func (db scratch) pragma(name, table string) ([][]Value, error) {
 	return db.query("PRAGMA main." + name + "('" + strings.ReplaceAll(table, "'", "''") + "')")
 }
 
-// describe loads the definition t.SQL under the name t.Name, and fills in t's columns, primary key, record
-// layout and defaults from what SQLite reports.
+// describe fills in t's columns, primary key, record layout and defaults. It loads t's CREATE TABLE statement
+// into the in-memory database db, and asks SQLite for those details.
 func (db scratch) describe(t *Table) error {
 	if err := db.define(t.Name, t.SQL); err != nil {
 		return err
@@ -137,8 +141,8 @@ func (db scratch) describe(t *Table) error {
 	return db.readDefaults(t, defaults)
 }
 
-// readColumns sets t.Columns and t.Primary. The stored result maps SQLite's column IDs to indices of t.Columns.
-// The defaults result holds the text of each column's default expression.
+// readColumns sets t.Columns and t.Primary. It returns a map from SQLite's column IDs to indices of t.Columns,
+// and the SQL text of each column's default expression.
 func (db scratch) readColumns(t *Table) (stored map[int64]int, defaults []string, err error) {
 	// PRAGMA table_xinfo reports this value of "hidden" for a virtual generated column.
 	const virtualColumn = 2
@@ -201,20 +205,20 @@ func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
 var typeOfAffinity = map[byte]string{affBlob: "BLOB", affText: "TEXT", affNumeric: "NUMERIC",
 	affInteger: "INTEGER", affReal: "REAL"}
 
-// readDefaults sets each column's Default to the value that SQLite reads from a row written before the
-// column was added. To find that value, it redefines the scratch table with an extra column of the same
-// affinity and default, and reads the table's existing row.
+// readDefaults sets each column's Default to the value that the column has in rows written before it was added.
+// To find that value, it recreates the situation in db, a private database with one table and one row. It adds
+// a column with the same affinity and default to that table, and reads the column from the row.
 //
-// The result can differ from the value that an INSERT stores. For such an old row, SQLite evaluates only
-// literals, signs and casts, calls no functions, and reads any other expression as NULL.
+// The result can differ from the value that an INSERT stores. For an old row, SQLite evaluates only literals,
+// signs and casts. It calls no functions, and reads any other expression as NULL.
 func (db scratch) readDefaults(t *Table, defaults []string) error {
 	for i, expression := range defaults {
 		if expression == "" {
 			continue
 		}
-		// SQLite reports the default expression without its parentheses, so restore them. The newline ends any
-		// trailing SQL comment. A single word or string stays as it is, because a bare or double-quoted word is a
-		// valid default only without parentheses.
+		// SQLite reports DEFAULT (1+2) as 1+2, so restore the parentheses. Put a newline before the closing
+		// one, in case the expression ends in a "--" comment. Leave a single word or string alone: DEFAULT abc
+		// is valid, but DEFAULT (abc) is not.
 		if all, _ := tokens(expression); len(all) != 1 || !all[0].name() {
 			expression = "(" + expression + "\n)"
 		}

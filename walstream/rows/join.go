@@ -133,22 +133,24 @@ func (c *comparison) join(olds, news []item) error {
 	return nil
 }
 
-// allWritten reports whether leaves is not empty and the commits wrote every page in it, as a VACUUM does. It
-// checks the exact set of written pages (c.written), because all nodes must emit the same events for the same
-// commits. The set that adds their ancestors (c.marks) can differ between nodes, since it is built from cached
-// parent links that may be stale.
+// allWritten reports whether the commits wrote every one of the given leaf pages, as a VACUUM does. It returns
+// false for an empty list.
+//
+// All nodes must get the same answer, so that they emit the same events. allWritten therefore uses c.written,
+// the exact set of written pages. It must not use c.marks, which depends on a cache and can differ between
+// nodes.
 func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
-// setOwner records which page points to an overflow page. It queues the update for the tracker's map of parent
-// pages.
+// setOwner notes that an overflow page is now referenced by the given owner page. The change is queued, and is
+// applied later to the cache that maps each page to its parent.
 func (c *comparison) setOwner(no, owner uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
 }
 
-// clearOwner records that an overflow page no longer has a page pointing to it. It queues the update for the
-// tracker's map of parent pages.
+// clearOwner forgets which page references the given overflow page. The change is queued, and is applied later
+// to the cache that maps each page to its parent.
 func (c *comparison) clearOwner(no, _ uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
 }

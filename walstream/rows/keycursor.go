@@ -15,15 +15,17 @@ import (
 // replica. The empty Cursor precedes the first row.
 type Cursor string
 
-// A [Cursor] starts with a checksum of the table's sort order. One of these two bytes follows, and selects
-// the form of the rest.
+// A [Cursor] identifies the row after which a read of a table continues. In a WITHOUT ROWID table, it has one
+// of two forms. Both start with a checksum of the table's sort settings, followed by the byte keyCursor or
+// hashCursor.
 //
-// A key cursor holds the row's key, so a read can seek to it even after the row was deleted. It is used if
-// the key is short and all its text fields use the BINARY collation. This package cannot order text by
-// other collations, because an application can define its own and can redefine NOCASE.
+// A key cursor holds the row's key, so a read can seek to it even after the row was deleted. It is used if the
+// key is short and all its text fields use the BINARY collation. This package cannot order text by other
+// collations, because an application can define its own and can redefine NOCASE.
 //
-// Other rows get a hash cursor. It holds a hash of the row's key, a hash of an earlier key to fall back on
-// if the row is deleted, and the row's path in the b-tree. The search for the hashes starts at that path.
+// Other rows get a hash cursor. It holds a hash of the row's key and the row's location in the b-tree. A read
+// searches outward from that location for a key with that hash. The row may have been deleted by then, so the
+// cursor can also hold the hash of an earlier row's key as a fallback.
 const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
@@ -60,8 +62,8 @@ func (s *dbState) orderChecksum(t *Table) []byte {
 	return binary.BigEndian.AppendUint32(nil, sum)
 }
 
-// appendKeyCursor appends to b the form of a Cursor that holds the key itself. ok is false if the key is
-// too long or has text with a collation other than BINARY.
+// appendKeyCursor appends a row's key to b, the [Cursor] being built. ok is false if the key is too long or has
+// text with a collation other than BINARY. The caller must then store a hash of the key instead.
 func (t *Table) appendKeyCursor(b []byte, key []Value) (_ []byte, ok bool) {
 	b = append(b, keyCursor)
 	start := len(b)
@@ -82,9 +84,11 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the part of a Cursor that follows the hashCursor byte. hashes[0] is the hash of the
-// row's key. hashes[1] is the key hash of an earlier row, after which a read resumes if the cursor's row was
-// deleted. path locates the cursor's row in the b-tree, with one index per level.
+// parseHashCursor decodes the body of a [Cursor] that identifies its row by a hash of the row's key. It returns
+// two hashes and the row's location in the b-tree, as one index per level.
+//
+// The first hash identifies the row itself. The second identifies an earlier row, and serves as a fallback if
+// the first row has been deleted.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {

@@ -43,27 +43,31 @@ func (t *Tracker) ReadByKey(p Pages, table *Table, after Cursor,
 
 // keyScan traverses the b-tree of a WITHOUT ROWID table, which has rows in interior pages too.
 //
-// A path locates a row: it lists the child index at each level from the root, and then the cell index. If a
-// traversal starts from a path that ends above the leaves, it takes the leftmost child at each remaining
-// level.
+// It locates a row by a path: the child index at each level from the root, and then the row's cell index. A
+// traversal can also start from a partial path, which names a subtree. It then begins at the first row of that
+// subtree.
 type keyScan struct {
 	*dbState
-	table    *Table
-	checksum []byte // Checksum of the table's sort order; the prefix of every cursor.
+	table *Table
+	// checksum is computed from the settings that determine the order of the rows, such as collations. Every
+	// cursor starts with it, so that a cursor is not used after those settings change.
+	checksum []byte
 	// path locates the current row in the b-tree: the child index at each level from the root, then the cell
 	// index.
 	path    []int
 	parents []node // the b-tree pages from the root down to the current row's page
-	// The earlier field caches one key hash for each b-tree page from the root down to the current row. The
-	// hash is that of the cell just before the traversal's position in the page. An entry is zero until
-	// precedingSeparator computes it.
+	// The earlier field is a cache for precedingSeparator, which identifies a row before the current one by a
+	// hash of its key. There is one entry for each b-tree page from the root down to the current row. An entry
+	// is zero until it is needed, and is cleared when the traversal advances within that page.
 	earlier []keyHash
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume returns the b-tree path (one index per level) at which a read continues after a cursor. If the cursor
-// holds only a hash of its row's key and that row is gone, resume tries the earlier row that the cursor also
-// names. It returns nil, which means the first row, if neither row is found or the cursor is empty or invalid.
+// resume returns where in the b-tree a read continues after the given cursor, as one index per level. It
+// returns nil to start at the first row, for example if the cursor is empty or invalid.
+//
+// Some cursors hold only a hash of their row's key, so they cannot locate that row once it is deleted. They
+// name an earlier row as a fallback. If both rows are gone, resume returns nil.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {
@@ -190,9 +194,12 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator returns the key hash of an earlier row, from which a read can resume if the current row is
-// deleted. It searches the interior b-tree pages between the root and the current row, and picks the nearest
-// earlier row in them. It returns zero if there is none.
+// precedingSeparator picks a row that comes before the current row, and returns a hash of its key. The current
+// row's [Cursor] stores this hash as a fallback. If the current row is deleted, reading the table can continue
+// after the earlier row.
+//
+// It picks the nearest earlier row in the interior b-tree pages on the way from the root to the current row. It
+// returns zero if there is none.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {

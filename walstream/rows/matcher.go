@@ -14,7 +14,7 @@ import (
 // with and without temporary files, and must not change between releases.
 type matcher struct {
 	// byKey sorts the old and new versions of rows by key. Each entry holds a 192-bit hash of the key, a
-	// sequence number, and the number by which the caller identifies that version of the row.
+	// sequence number, and the caller's ID for the row version.
 	byKey sorter
 	added uint64
 }
@@ -27,8 +27,12 @@ const newVersion = 1 << 63
 type pairOrder int
 
 const (
-	newOrder     pairOrder = iota // updated and inserted rows together, in the order of their new versions
-	updatesFirst                  // updated rows in the order of their old versions, then inserted rows
+	// newOrder mixes updated and inserted rows. They appear in the order in which the caller added their new
+	// versions to the matcher.
+	newOrder pairOrder = iota
+	// updatesFirst puts updated rows before inserted rows. Updated rows appear in the order in which the caller
+	// added their old versions to the matcher.
+	updatesFirst
 )
 
 func newMatcher(dir string) *matcher { return &matcher{byKey: sorter{runs: spill{dir: dir}}} }
@@ -43,13 +47,14 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row. It passes the numbers that the caller gave to add for the row's old
-// and new versions, or 0 for a version that does not exist. Deleted rows come first, in the order in which they
-// were added.
+// pairs calls the callback once per row, with the IDs of the row's old and new versions. The caller chose these
+// IDs when it added the versions. An ID of 0 means that the version does not exist. Deleted rows come first, in
+// the order in which they were added.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// ordered sorts the changed rows into output order. Each entry has four values: 0 for a deleted row or 1
-	// otherwise, a sequence number to sort by, and the caller's identifiers for the row's old and new versions.
+	// This sorter puts the changed rows into output order. Its entries are {group, sequence number, ID of the
+	// old version, ID of the new version}. Deleted rows are in group 0, so that they come first. All other rows
+	// are in group 1.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
 	// The input is sorted by key, so a row's new version directly follows its old version. This variable holds
@@ -67,8 +72,9 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// Sort an updated row by when its old version was added. Old versions have lower sequence
-				// numbers than all new versions, so the updated rows precede the inserted rows.
+				// Use the sequence number of the row's old version as the sort key. Every old version has a
+				// lower number than any new version. Inserted rows have only a new version, so they sort after
+				// all updated rows.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

@@ -10,12 +10,13 @@ import (
 )
 
 // Names reports which tables a series of commits touched. It is a lightweight alternative to [Tracker] that
-// needs no old pages and decodes no table rows. Apart from SQLite's internal tables, it never omits a
-// changed table without returning an error. It may include a table whose rows only moved or whose index
-// changed. It is not safe for concurrent use.
+// needs no old pages and decodes no table rows. It is not safe for concurrent use.
 //
-// Names records which page points to each page. It follows these links from each written page up to a
-// b-tree root, and looks that root up in the schema.
+// A successful result includes every changed table except SQLite's internal tables. It may also include a table
+// whose rows only moved or whose index changed.
+//
+// Names records which page points to each page. It follows these links from each written page up to a b-tree
+// root, and looks that root up in the schema.
 type Names struct {
 	pageSize int
 	// owners holds, for each page number, the page that points to it. Entries may be stale, so each is verified
@@ -62,9 +63,11 @@ func (n *Names) open(p Pages) (*dbState, error) {
 	return s, err
 }
 
-// Read scans the database to find the parent of every page, including overflow pages. Call it when [Names.Next]
-// fails with [ErrUnread]. The database may change during the scan. In that case, the caller must include all
-// pages written since the scan started in its next call to Names.Next.
+// Read scans the database to learn which table each page belongs to. Call it when [Names.Next] cannot trace a
+// changed page to its table and returns [ErrUnread].
+//
+// The database may change during the scan. The caller must then include all pages written since the scan
+// started in its next call to Names.Next.
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -134,7 +137,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 		if err = n.readSchema(s); err == nil && !maps.Equal(was, n.objects) {
 			addSchemaChanges(was, n.objects, touched)
 			addSchemaChanges(n.objects, was, touched)
-			// The schema has changed, so retry the pages whose table is unknown. They may belong to new tables.
+			// Some changed pages could not be traced to a table. They may belong to a table that was just
+			// created, so look them up again with the new schema.
 			unknown, _, err = n.resolveTables(s, unknown, touched)
 		}
 	}
@@ -149,7 +153,9 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		n.objects = was // Restore the old schema rows, so that a retry after Read reports the schema changes again.
+		// The caller is expected to rescan the database and repeat this call. Restore the old schema rows, so
+		// that the repeated call detects the same schema changes.
+		n.objects = was
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}
 	return slices.Sorted(maps.Keys(touched)), err
@@ -215,8 +221,8 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	// An error may leave the recorded parent of a page missing or wrong. Ignore it, because Names.root verifies
-	// a page's parent before relying on it.
+	// Errors are safe to ignore here. At worst, a child page is left with a missing or wrong parent link, and
+	// links are verified before they are followed.
 	_ = s.eachChild(&page, set)
 	return nil
 }
