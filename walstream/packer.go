@@ -21,7 +21,9 @@ type Packer struct {
 }
 
 const (
-	packMaxFailures = 16 // consecutive failures after which Append stops trying to compress every page
+	// packMaxFailures is how many pages in a row may fail to compress. After that, Append tries compression
+	// only on an occasional page, until it succeeds again.
+	packMaxFailures = 16
 	packMinSavings  = 8  // compression must save at least 1/8 of the page
 	packSkip        = 15 // pages to store uncompressed between compression attempts after repeated failures
 )

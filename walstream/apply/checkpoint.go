@@ -115,17 +115,16 @@ func (r *Replica) walFrames() uint32 {
 	return h.MaxFrame
 }
 
-// checkpoint copies the WAL into the database, restarts the WAL if possible, and records the applied position
-// in the state file. It does nothing unless the Replica is fenced (holds the write lock). The boolean result is
-// true if the checkpoint or a due WAL restart had to be postponed, usually because of readers.
+// checkpoint copies the WAL into the database file, restarts the WAL if possible, and saves the replica's
+// position to disk. It does nothing unless the Replica holds the write lock. It returns true if it had to
+// postpone some of this work, usually because of readers.
 func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err error) {
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Skip the checkpoint if another program may have overwritten the file with a different database. Copying
-	// our WAL pages into that database would make it look like a damaged replica. The node would then repair
-	// the file instead of setting it aside for the operator. A WAL that has grown too long is checkpointed
-	// regardless.
+	// Skip the checkpoint if another program may have copied a different database over the replica. The node
+	// must set that database aside for the operator, so our WAL pages must not be written into it. If the WAL
+	// has grown too long, checkpoint anyway.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -189,12 +188,11 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart resets the WAL to its first frame, if all frames have been checkpointed and no reader needs them. It
-// reports whether it succeeded. Apply is blocked meanwhile.
+// restart tries to reset the WAL to its first frame, and reports whether it succeeded. A reset requires that
+// all frames are checkpointed and that no reader needs them. Apply is blocked meanwhile.
 //
-// If the pause argument is true, restart first checkpoints the remaining frames, and waits a limited time for
-// readers to finish. New readers do not prolong these waits. They read the latest commit, which does not block
-// the checkpoint. After the checkpoint they read only the database file, which does not block the reset.
+// If pause is true, restart first checkpoints the remaining frames, and waits a limited time for existing
+// readers to finish. Readers that start meanwhile cannot delay it, because no new commits arrive.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()

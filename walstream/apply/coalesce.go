@@ -10,10 +10,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine is wrapped by the error of [Coalesce] if the transactions cannot be merged. That is the case if
-// they have a gap, belong to different databases, differ in page size, or include a record that restarts the
-// log ([walstream.KindBase]). The merged transaction's page iterator also returns this error if it rereads the
-// input and finds pages missing.
+// ErrNotOneLine means that [Coalesce] cannot merge the given transactions. They have a gap, belong to different
+// databases, differ in page size, or include a [walstream.KindBase] record.
+//
+// The error can also occur later, while reading the merged transaction's pages, if the input has changed in the
+// meantime.
 var ErrNotOneLine = errors.New("transactions are not consecutive")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.

@@ -22,8 +22,9 @@ func seq(txns ...*walstream.Txn) iter.Seq2[*walstream.Txn, error] {
 	}
 }
 
-// script builds one transaction per line. The word "2b" fills page 2 with the byte 'b', "=2" sets the
-// database size to 2 pages, and "epoch" makes the line an epoch record.
+// script builds test transactions from a short notation. Each argument describes one transaction as a list of
+// strings. For example, "2b" fills page 2 with the byte 'b', and "=2" sets the database size to 2 pages. The
+// string "epoch" makes a transaction that has no pages and only starts a new epoch.
 func script(lines ...[]any) []*walstream.Txn {
 	pos := walstream.Position{Epoch: 1, TXID: 10}
 	var txns []*walstream.Txn
@@ -92,7 +93,8 @@ func TestCoalesce(t *testing.T) {
 		{"epoch between", script(words("1a", "=1"), words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/12"},
 		{"epoch first", script(words("epoch"), words("1b", "=1")), "kind 1 1b =1 1/10-2/11"},
 	} {
-		// memory limit: 0 (the default) caches all pages; 512 bytes loads one page per pass
+		// Test two memory limits. With the default, 0, all pages fit in memory. With 512 bytes, only one page
+		// fits, so the input must be reread for each page.
 		for _, memory := range []int{0, 512} {
 			got, err := apply.Coalesce(seq(tt.in...), memory)
 			if err != nil {
@@ -128,7 +130,8 @@ func TestCoalesceRefuses(t *testing.T) {
 	}
 }
 
-// Transactions appended to the input after the first pass are ignored.
+// TestCoalesceGrowingInput checks that the result of Coalesce ignores transactions that are added to the input
+// after the call. The memory limit is low, so reading the result's pages rereads the input.
 func TestCoalesceGrowingInput(t *testing.T) {
 	txns := script(words("1a", "2a", "=2"), words("1b", "=2"))
 	n := 1
@@ -155,7 +158,8 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 			size = uint32(rng.IntN(12) + 1)
 			var line []any
 			for no := uint32(1); no <= size; no++ {
-				// always write the pages by which the database grew, and others at random
+				// A transaction must write every page that it adds to the database. It writes existing pages at
+				// random.
 				if no > old || i == 0 || rng.IntN(3) == 0 {
 					c := byte('a' + rng.IntN(26))
 					line = append(line, fmt.Sprintf("%d%c", no, c))

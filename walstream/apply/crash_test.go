@@ -89,9 +89,11 @@ func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error
 	}
 }
 
-// applierRole is a subprocess that acts as a follower. It first applies the transactions that earlier runs
-// received, merged into one. It then receives and applies more, one by one, until the total reaches args[2]. If
-// the test's log has further transactions, it then waits to be killed.
+// applierRole is a subprocess that acts as a follower, for a test that kills it repeatedly. It first recovers
+// by applying, as one transaction, whatever earlier runs received but may not have applied. It then applies new
+// transactions until it reaches the total given in its last argument.
+//
+// Only the final run shuts down cleanly. Earlier runs wait for the test to kill them.
 func applierRole(args []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -77,13 +77,13 @@ func Create(ctx context.Context, path string, h *walstream.Header, pages walstre
 	})
 }
 
-// CreateWith is like [Create], but the fill callback writes the content. The callback must write page n at
-// offset (n-1) × page size, and must make page 1 read-only by setting its write version to
-// [sqlitefile.MarkFenced]. Unwritten pages are zero, unless the file o.From has data there.
+// CreateWith is like [Create], but a callback writes the content. The callback must write each page at its
+// offset in the database file. It must also make the database read-only, by setting the write version in page 1
+// to [sqlitefile.MarkFenced]. Pages that it skips are zero, or keep their old content if the options name an
+// existing file to build in.
 //
-// The callback returns a header that describes the content, and the table of its page checksums. CreateWith
-// flushes that table if it is backed by a file. If o.StatePath is set, CreateWith records the header's Post
-// position there. o.Table is ignored.
+// The callback returns a header with the new replica's position, and a table of page checksums. That table is
+// used instead of the one in the options, and is flushed if it is backed by a file.
 func CreateWith(ctx context.Context, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (err error) {
@@ -189,12 +189,12 @@ func replaceEmpty(name, path string) (err error) {
 	return errors.Join(err, os.Remove(name))
 }
 
-// replaceLocked moves the finished replica from the file called name over f, the locked empty file at path. It
-// is the fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
+// replaceLocked renames a newly built replica over the empty file at path, which the caller has opened and
+// locked. It is the fallback for file systems without RENAME_EXCHANGE, such as NFS and many FUSE file systems.
 //
-// It first turns f into a placeholder (an empty read-only database). Clients that have f open thus become
-// read-only before the replica appears, and a crash leaves a valid placeholder. One race remains: if another
-// process moves a file to path just before the rename, that file is overwritten.
+// It first turns the empty file into a read-only database without tables. Clients that have that file open then
+// cannot write to it, and a crash leaves a valid database. One race remains: if another process moves a file to
+// path just before the rename, that file is overwritten.
 func replaceLocked(f *os.File, name, path string) error {
 	locked, err := f.Stat()
 	if err != nil {

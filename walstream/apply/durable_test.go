@@ -14,10 +14,11 @@ import (
 // fakeLog simulates the transaction log. It remembers how many WAL frames its last sync covered, and
 // detects a checkpoint that copies more than that.
 type fakeLog struct {
-	mu        sync.Mutex
-	c         *testReplica
-	salt      sqlitefile.Salt
-	synced    uint32 // frames covered by the last sync, in the WAL identified by salt
+	mu   sync.Mutex
+	c    *testReplica
+	salt sqlitefile.Salt
+	// synced is the number of frames that the WAL had when the log was last synced.
+	synced    uint32
 	calls     int
 	violation error
 }
@@ -79,7 +80,8 @@ func TestCheckpointWaitsForLog(t *testing.T) {
 	}
 }
 
-// If the log cannot be synced, nothing is checkpointed and no position is recorded, but Apply still works.
+// TestLogFails checks a replica whose Config.SyncLog callback always fails. Apply must still work, but the
+// replica must neither checkpoint nor advance its durable position.
 func TestLogFails(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	failing := errors.New("log disk is gone")
@@ -101,7 +103,8 @@ func TestLogFails(t *testing.T) {
 	if got := shell(t, c.path, "select count(*) from t"); got != "50" {
 		t.Fatal(got)
 	}
-	// Close cannot record a clean shutdown, so the next start looks like one after SIGKILL.
+	// SyncLog still fails, so Close cannot save the replica's position. The next start must therefore look like
+	// one after a crash.
 	if err := c.Close(t.Context()); !errors.Is(err, failing) {
 		t.Fatalf("got %v", err)
 	}

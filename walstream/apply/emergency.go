@@ -24,12 +24,12 @@ type EmergencyFence struct {
 	path string
 	db   *sqlitedb.DB // nil if not open
 	w    *sqlitefile.Writer
-	// lockHeld is true while TryHold or Hold has the write lock. It becomes false when the lock is released, or
-	// when Fence passes the lock to the WAL writer.
+	// lockHeld is true while this struct holds SQLite's write lock directly. It is false once the WAL writer,
+	// w, has taken over the lock.
 	lockHeld bool
 
-	// former holds the -shm files of databases that were at this path before being replaced. Other processes
-	// may still write to those databases, so Fence must lock those processes out too.
+	// former holds the -shm files of earlier databases at this path. A process that opened such a database
+	// before it was replaced can still write to it. These files are needed to lock that process out.
 	former []*os.File
 	// lockout keeps writers out of a database file that Fence could not open, for example because the file is
 	// damaged. It is nil until Fence meets such a file.
@@ -50,7 +50,7 @@ func (e *EmergencyFence) Open(ctx context.Context) error {
 	return nil
 }
 
-// Stale reports whether the open database has been replaced or removed, so that Open would reopen it.
+// Stale reports whether the database file has been replaced or removed since it was opened.
 func (e *EmergencyFence) Stale() bool {
 	if e.db == nil {
 		return false
@@ -118,8 +118,8 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
 	// The database file was replaced, but its clients can still write to the old file. Lock them out before
-	// reopening the path. Reopening releases any write lock held on the old file, which would let those clients
-	// commit.
+	// switching to the new file. The switch closes the old file, and so releases any write lock that we hold on
+	// it.
 	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
@@ -185,12 +185,15 @@ func revokeIndex(ctx context.Context, shm *os.File) (err error) {
 	return sqlitefile.Unlock(shm, sqlitefile.LockWrite, 1)
 }
 
-// revokeFormer locks out the connections that still use files which have been removed or replaced.
+// revokeFormer locks SQLite clients out of earlier databases at this path. A client can still have such a
+// database open after its files were removed or replaced.
 func (e *EmergencyFence) revokeFormer(ctx context.Context) error {
 	for len(e.former) > 0 {
 		shm := e.former[0]
 		if e.db != nil && sameFile(shm, e.db.Shm()) {
-			shm = e.db.Shm() // use the open database's descriptor, which may already hold the write lock
+			// We may already hold the write lock on this -shm file through the open database. Use that same
+			// descriptor, because locking through another one would wait for our own lock.
+			shm = e.db.Shm()
 		}
 		if err := revokeIndex(ctx, shm); err != nil {
 			return err
@@ -207,14 +210,12 @@ func sameFile(a, b *os.File) bool {
 	return errA == nil && errB == nil && os.SameFile(sa, sb)
 }
 
-// lockOut keeps writers out of a file that could not be opened as a database. The cause argument is the error
-// from that attempt. If the lockout succeeds, the returned error wraps that error and [sqlitefile.ErrRevoked].
-// There are two exceptions:
+// lockOut is the fallback for a file that cannot be opened as a database, for example because it is damaged. It
+// blocks SQLite clients from the file. The cause argument is the error from opening it. If the lockout
+// succeeds, the result wraps both cause and [sqlitefile.ErrRevoked].
 //
-//   - The file is the empty stand-in for a future replica (see [CreatePlaceholder]). It is already read-only,
-//     so lockOut returns nil.
-//   - The file is missing, not regular or exclusively locked, or the error is not a [*sqlitedb.Refusal].
-//     lockOut does nothing and returns the error unchanged.
+// It returns cause unchanged if a lockout does not apply, such as for a missing or exclusively locked file. It
+// returns nil for a file from [CreatePlaceholder], which is already read-only.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
@@ -275,9 +276,9 @@ func (e *EmergencyFence) retire() error {
 	return e.closeDB()
 }
 
-// acquire makes the WAL writer e.w take the write lock. If Hold or TryHold already acquired the lock, the
-// writer takes it over without releasing it. If the wal-index header is inconsistent, for example after a
-// writer crashed, acquire briefly releases the lock so that SQLite can rebuild the index.
+// acquire takes SQLite's write lock in preparation for writing to the WAL. If this EmergencyFence already has
+// the lock, it keeps it. However, if a crashed writer left the wal-index inconsistent, acquire briefly releases
+// the lock so that SQLite can rebuild the index.
 func (e *EmergencyFence) acquire(ctx context.Context) error {
 	for range 10 {
 		err := e.w.Acquire(ctx)

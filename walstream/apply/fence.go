@@ -45,8 +45,8 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	if err != nil {
 		return r.revokeInsteadLocked(ctx, err)
 	}
-	// Making the database read-only, which follows, matters most. Attempt it even if the two calls on the next
-	// line fail.
+	// Do not return early if these two calls fail. The next step makes the database read-only, and must be
+	// attempted regardless.
 	err = errors.Join(r.clearCleanFlagLocked(), r.c.DB.AdmitReaders())
 	if merr := r.markDurablyLocked(); merr != nil {
 		if err = errors.Join(err, fmt.Errorf("write mark: %w", merr)); !diskError(merr) {
@@ -76,8 +76,8 @@ func (r *Replica) clearCleanFlagLocked() error {
 		return nil
 	}
 	s := r.record.state.last
-	// The file's identity includes the kernel's boot ID. When the replica is next opened, the stored boot ID
-	// distinguishes a process crash from a reboot.
+	// Store the current boot ID, which is part of the database file's identity. After an unclean exit, the next
+	// run compares boot IDs to distinguish a process crash from a reboot.
 	s.clean, s.file = false, r.c.DB.Identity()
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
@@ -95,7 +95,8 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 	if r.apply.w.Held() {
 		return nil
 	}
-	// The caller passed no lock. Reuse r.apply.lock, in which a failed Revoke may have left the write lock.
+	// This Replica may still hold the write lock, from a failed attempt to lock out all SQLite clients. Reuse
+	// that lock if so, because taking it again would block.
 	if held == nil {
 		held, r.apply.lock = r.apply.lock, nil
 	}
@@ -112,8 +113,8 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 			nudge.Send(r.kick) // wake Run, which does not checkpoint without the write lock
 			return nil
 		}
-		// The failed Acquire has released the file lock, so the next attempt must take a new lock instead of
-		// reusing the given one.
+		// A failed attempt releases the write lock. A retry must therefore take a new lock, even if the caller
+		// passed one in.
 		held = nil
 		if err = errors.Join(err, lock.Release()); !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
@@ -177,17 +178,14 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 }
 
 // Unfence makes the database writable again: it clears the read-only flag in page 1 and releases the write
-// lock. It returns the location of the end of the WAL, where the applications' commits will start. Connections
-// that saw the flag stay read-only until they are reopened. If the flag cannot be cleared, the database remains
-// fenced.
+// lock. It returns the end of the WAL, where the applications' commits will start. Connections that saw the
+// flag stay read-only until they are reopened. If the flag cannot be cleared, the database remains read-only.
 //
-// Unfence does not sync the WAL, so a power loss can bring back the flag or lose applied transactions. Such a
-// loss never leaves a gap before an application's commit, because the fsync that makes the commit durable also
-// covers the earlier WAL frames. Unfence does update the state file durably, to record that the database must
-// be compared with the transaction log.
+// Unfence does not fsync the WAL, so a power loss can bring back the flag or lose applied transactions. Once an
+// application makes a durable commit, its fsync covers those earlier writes as well.
 //
-// Afterwards the Replica no longer knows the file's content. After the next Fence, even in a new process, call
-// Settle or Repair before Apply.
+// Applications can now change the file, so the Replica no longer knows its position. Unfence records that fact
+// durably. After the next Fence, even in a new process, call Settle or Repair before Apply.
 func (r *Replica) Unfence(ctx context.Context) (walstream.Place, error) {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -207,8 +205,8 @@ func (r *Replica) unfenceLocked(ctx context.Context) (walstream.Place, error) {
 	if !r.apply.w.Held() {
 		return walstream.Place{}, ErrNotFenced
 	}
-	// First record in the state file that applications may write to the database. The position stored there is
-	// then no longer trusted, even after a crash.
+	// Applications are about to get write access, which will make the saved position out of date. Record that
+	// on disk first, so that the position is not trusted after a crash.
 	if err := r.expectWritersLocked(); err != nil {
 		return walstream.Place{}, err
 	}

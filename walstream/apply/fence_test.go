@@ -165,7 +165,8 @@ func TestFenceWaitsForWriter(t *testing.T) {
 	}
 }
 
-// FenceHeld takes over the caller's write lock without releasing it in between.
+// TestFenceHeld checks that a caller can hand its write lock over to the Replica. The lock must stay held until
+// the database is made writable again.
 func TestFenceHeld(t *testing.T) {
 	path := newAppDatabase(t)
 	c := openUnfenced(t, path)
@@ -176,8 +177,8 @@ func TestFenceHeld(t *testing.T) {
 	if err := c.FenceHeld(t.Context(), lock); err != nil {
 		t.Fatal(err)
 	}
-	// The write lock also excludes other users in this process. Snapshot needs the lock briefly, so it must
-	// wait.
+	// The Replica's write lock must also block other code in this process. Taking a snapshot needs the write
+	// lock, so this call must time out.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := c.db.Snapshot(ctx, false); !errors.Is(err, context.DeadlineExceeded) {
@@ -295,7 +296,8 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 		if err := c.Apply(t.Context(), txn); !errors.Is(err, apply.ErrUnsettled) || c.Start() != want {
 			t.Fatalf("start %s: %v", c.Start(), err)
 		}
-		// Sync succeeds but records nothing, because the replica's position is unknown.
+		// The replica has been writable, so its position is unknown. Sync has no position to save, but must
+		// still succeed.
 		if err := c.Sync(t.Context()); err != nil {
 			t.Fatal(err)
 		}

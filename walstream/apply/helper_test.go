@@ -123,7 +123,7 @@ func pagesOf(pages map[uint32][]byte) walstream.Pages {
 	}
 }
 
-// epoch returns the epoch record that a new primary would write first.
+// epoch simulates a change of primary. It returns a transaction without pages that advances the epoch by one.
 func (s *source) epoch() *walstream.Txn {
 	pre := s.pos
 	s.pos.Epoch++
@@ -159,7 +159,8 @@ func create(t testing.TB, dir string, first *walstream.Txn) string {
 	return path
 }
 
-// open opens a replica and fences it.
+// open opens a replica and prepares it for applying transactions, by making it read-only for other SQLite
+// clients.
 func open(t testing.TB, path string, change func(*apply.Config)) *testReplica {
 	t.Helper()
 	c, err := tryOpen(path, change)

@@ -2,12 +2,12 @@ package apply
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Previous returns the position in the state file, without checking that the state file describes the open
-// database file. The position is zero if applications may have written to the database after it was recorded.
-// sameInode reports whether the recorded inode number matches the open file's, as it does after a remount that
-// changed only the device number.
+// Previous returns the last position saved on disk, even if it was saved for a different file than the open
+// database. This helps to recognize a replica that was moved. The position is zero if applications may have
+// written to the database since.
 //
-// After [StartUnknown], a caller can use Previous to recognize a replica that was moved with its state file.
+// sameInode reports whether the position was saved for a file with the same inode number. That is the case
+// after a remount that changed only the device number.
 func (r *Replica) Previous() (at walstream.Position, sameInode bool) {
 	r.record.Lock()
 	defer r.record.Unlock()

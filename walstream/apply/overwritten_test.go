@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Repair restores pages that were checkpointed and then overwritten in the database file. It does so even
-// though the WAL still holds correct images of those pages.
+// TestRepairBelowTheWAL checks that Repair restores pages that were overwritten in the database file after a
+// checkpoint. This damage is easy to miss, because reads still find the correct pages in the WAL.
 func TestRepairBelowTheWAL(t *testing.T) {
 	s, first := newSource(t, 1024, "create table t(k integer primary key, v)")
 	c := open(t, create(t, t.TempDir(), first), nil)

@@ -65,7 +65,8 @@ func TestReaders(t *testing.T) {
 	}
 	shells := repeat(c.path, `select sum(balance)=count(*)*100, (select count(*) from entry)=(select seq from meta) from account;
 		pragma integrity_check`, "2000", 20*time.Millisecond, func(out string, err error) bool { return err == nil && out == "1|1\nok" })
-	// Other processes may checkpoint, even without fsync, but only the Replica can restart the WAL.
+	// Run checkpoints from another process, with fsync disabled. They must not harm the replica. The modes that
+	// could restart the WAL must report busy, because the Replica holds the write lock.
 	checkpoints := repeat(c.path, `pragma synchronous=off; pragma wal_checkpoint(truncate); pragma wal_checkpoint(restart);
 		pragma wal_checkpoint(full); pragma wal_checkpoint(passive)`, "30", 200*time.Millisecond, func(out string, err error) bool {
 		if err != nil {
@@ -179,8 +180,8 @@ func TestLongReader(t *testing.T) {
 	assertSameRows(t, s, c.path, "select * from entry", "select * from account")
 }
 
-// holdRead starts a process that keeps a read transaction open until its stdin is closed, and then prints
-// the sequence number that it sees.
+// holdRead starts a process that keeps a read transaction open until its stdin is closed. The process then
+// prints the counter in the table "meta", as that transaction sees it.
 func holdRead(t testing.TB, path string) *process {
 	return start(t, "long reader", python(t, `
 import sqlite3, sys

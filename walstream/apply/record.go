@@ -14,15 +14,18 @@ import (
 
 // Record is the information that the state file holds about a database file.
 type Record struct {
-	Mine bool // the state file describes the file now at the path
-	// Open reports that applications may have written to the file after Position was recorded.
+	// Mine is true if the state file was written for this database file. If it is false, the other fields are
+	// zero.
+	Mine bool
+	// Open is true if the database may have been open to writers since its position was saved. Its content may
+	// then differ from that position.
 	Open bool
 	// Odd reports that the file was found to have changes made outside SQLite; see [Replica.NoteOdd].
 	Odd bool
 	// Position is the position recorded for the file. It is zero if the file's content is unknown.
 	Position walstream.Position
-	// Ended reports that the state file holds the size and modification time that the database file had at a
-	// clean shutdown.
+	// Ended is true if an earlier run ended in a clean shutdown and saved the database file's size and
+	// modification time.
 	Ended bool
 }
 
@@ -64,9 +67,9 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters durably notes in the state file that applications may soon write to the database.
-// [Replica.Unfence] needs this note before it makes the database writable, so writing it in advance saves
-// Unfence an fsync. The note is cleared when the Replica next records its position.
+// ExpectWriters durably records that applications may soon write to the database. [Replica.Unfence] must record
+// this before it makes the database writable, so calling ExpectWriters in advance saves an fsync there. The
+// effect lasts until the Replica next saves its position.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -78,23 +81,23 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect writes a note to the state file that applications may have written to the replica. It also resets the
-// applied position. Apply then fails until the caller sets a position with [Replica.Settle] or
-// [Replica.Repair]. The file size and modification time recorded at the last clean shutdown are retained.
+// Suspect durably records that applications may have written to the replica, so that its position is no longer
+// known. [Replica.Apply] rejects transactions until [Replica.Settle] or [Replica.Repair] establishes a position
+// again. Unlike [Replica.Forget], Suspect keeps the information saved about the file.
 func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd durably records that the database file has content that no application committed, for example because
-// a program wrote to it without SQLite. It also resets the applied position. Apply then fails until the caller
-// sets a position with [Replica.Settle] or [Replica.Repair].
+// NoteOdd durably records that the database file was changed other than by a commit, for example by a program
+// that bypassed SQLite. The replica's position is then unknown, and applying a transaction requires a known
+// position. Call [Replica.Settle] or [Replica.Repair] to establish one.
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
-// Forget sets the read-only flag in the database file's header and discards the replica's position, both in
-// memory and in the state file. Call it when the content is no longer needed because anything of value has been
-// saved elsewhere.
+// Forget declares that the database's content may be overwritten. It discards the replica's position, in memory
+// and on disk. It also sets the read-only flag in the file's header, which identifies the file as a replica
+// rather than an application's database. The caller must first save any data that it wants to keep.
 func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
@@ -103,8 +106,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition updates the state file with the change callback, and then resets the applied position to
-// unknown. It is used when the database's content can no longer be trusted to match that position.
+// invalidatePosition marks the replica's position as unknown, for when the database's content may no longer
+// match it. It first saves the reason to disk: the callback edits the state that is written.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -143,9 +146,8 @@ func (r *Replica) shutdownStampLocked(ctx context.Context) (sqlitedb.Written, er
 	return r.c.DB.Written()
 }
 
-// releasedAttr is the extended attribute that [Release] sets on a file when it makes the file writable. A
-// Replica removes the attribute in Forget, ExpectWriters and Unfence, and at a clean shutdown with verified
-// content.
+// releasedAttr is the extended attribute that [Release] sets when it turns a replica into an ordinary writable
+// database. It lets a node recognize that the file was made writable on purpose.
 const releasedAttr = "user.lsnode.released"
 
 // markReleased sets releasedAttr on f, if the file system supports extended attributes.

@@ -54,9 +54,10 @@ func Release(ctx context.Context, path string) (err error) {
 	return truncateWAL(ctx, db)
 }
 
-// Ordinary reports whether the file at path is a database that applications can write to, rather than a
-// replica. The second result reports whether the file has the extended attribute that [Release] sets. Set the
-// shared argument if the application uses the database in this process; see [sqlitedb.Options].
+// Ordinary reports whether the file at path is a writable database rather than a replica. The second result is
+// true if the file is marked as a former replica that was made writable on purpose.
+//
+// Pass true for shared if lsnode is embedded in the application that uses the database; see [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
 	if st, err := os.Stat(path); err != nil || st.Size() == 0 || IsPlaceholder(path) {
 		return false, false

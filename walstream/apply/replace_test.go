@@ -20,9 +20,9 @@ func TestCreateWithoutRenameFlags(t *testing.T) {
 	durabletest.WithoutRenameFlags(t, "^TestCreate(|Refuses|ReplacesEmptyFile|From|LikeTheFileBefore)$")
 }
 
-// A new replica inherits the owner, group and mode of the previous file at its path. In one case that file is
-// empty and still there. In the other it was removed, and CreatePlaceholderLike has carried its attributes
-// over.
+// TestCreateLikeTheFileBefore checks that a new replica inherits the owner, group and mode of the previous file
+// at its path. In one case the replica replaces that file directly. In the other, a placeholder replaces the
+// file first, and the replica replaces the placeholder.
 func TestCreateLikeTheFileBefore(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k integer primary key, v)", "insert into t values(1,'one')")
 	uid, gid := os.Getuid(), os.Getgid()
@@ -53,9 +53,9 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// If another database is copied over the replica, Run leaves that file unchanged, whether or not the caller has
-// noticed the overwrite. A checkpoint would make the file look like a damaged replica, and a node would then
-// repair it instead of saving it in quarantine.
+// TestWrittenOverIsLeftAlone checks that Run does not checkpoint after another database was copied over the
+// replica. That database must stay unchanged, so that the node can save it for the operator. This must hold
+// whether or not the caller has noticed the overwrite.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

@@ -55,17 +55,17 @@ type Config struct {
 	// CheckpointFrames is about how many frames the WAL may grow between checkpoints. Once the WAL has four
 	// times this many frames, a checkpoint may pause Apply to restart the WAL. The default is 1000.
 	CheckpointFrames uint32
-	// IdleAfter is how long after the last Apply the WAL is checkpointed and the position recorded. The default
-	// is 3 s.
+	// IdleAfter is how long the replica must go without a transaction to count as idle. An idle replica
+	// checkpoints its WAL and saves its position to disk. The default is 3 s.
 	IdleAfter time.Duration
-	// MaxPause limits how long a WAL restart pauses Apply to wait for readers. It applies to each of two waits:
-	// for readers of older snapshots, and then for all readers of the WAL. The checkpoint's fsyncs are not
-	// counted. If readers have prevented restarts for a long time, the limit rises to a hundredth of that time,
-	// up to 40 times MaxPause. The default is 5 ms.
+	// MaxPause limits how long a WAL restart waits for readers, while it blocks Apply. A restart waits up to
+	// twice, and the limit applies to each wait. The default is 5 ms.
+	//
+	// If readers keep preventing restarts, the limit grows gradually, up to 40 times MaxPause.
 	MaxPause time.Duration
-	// KeepWAL limits the size in bytes of the -wal file after a WAL restart; a larger file is truncated to
-	// zero. If the WAL held few frames, the limit drops to as little as KeepWAL/2. The default is the size of
-	// 8*CheckpointFrames frames.
+	// KeepWAL is the largest size in bytes that the -wal file may keep when the WAL restarts. A larger file is
+	// truncated to zero. To free unused space, a file over half this size is also truncated if the WAL filled
+	// little of it. The default is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The result is nil for
@@ -101,22 +101,22 @@ const (
 	// StartUnknown means that no position is recorded for this database file. The caller must determine the
 	// database's position and pass it to [Replica.Settle], or overwrite the content with [Replica.Repair].
 	StartUnknown Start = iota
-	// StartUnfenced means that applications may have written to the database after the recorded position,
-	// usually because it was made writable. The transaction log shows which of those writes were captured.
+	// StartUnfenced means that applications may have written to the database since the replica last saved its
+	// position. Usually the reason is that this node was the primary.
 	StartUnfenced
 	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
-	// StartCrashed means that the previous process recorded no clean shutdown, but the host did not reboot. The
-	// replica is at or after the recorded position and not ahead of the transaction log. The caller applies the
-	// rest of that log as one transaction.
+	// StartCrashed means that the previous process did not shut down cleanly, but the host did not reboot. The
+	// replica may be ahead of the position that it last saved, but is not ahead of the caller's transaction
+	// log. To recover, the caller merges the logged transactions after that position and applies them as one.
 	StartCrashed
-	// StartRebooted means that the host rebooted without a clean shutdown. The replica is at or after the
-	// recorded position and may be ahead of the transaction log. The caller must determine the replica's
-	// position before applying anything.
+	// StartRebooted means that the host rebooted without a clean shutdown, as after a power loss. The replica
+	// may contain transactions that never reached the disk in the caller's transaction log. The caller must
+	// therefore find out the replica's position before applying anything.
 	StartRebooted
-	// StartTouched means that the file was modified after a clean shutdown, or that the previous run left it
-	// flagged as needing verification. The caller must determine the replica's position before applying
-	// anything.
+	// StartTouched means that the file's content may not match its saved position. Either the file was modified
+	// after a clean shutdown, or the previous run already distrusted it. The caller must verify the pages
+	// against their checksums before applying anything.
 	StartTouched
 )
 
@@ -143,7 +143,7 @@ func (s Start) String() string {
 // replica's position can be trusted: none, a sample or all.
 type Doubt int
 
-// The values of Doubt, in order of how many pages must be verified.
+// These values say how many of a replica's pages must be checked for damage, from none to all.
 const (
 	DoubtNothing Doubt = iota
 	DoubtSome          // verify a sample of pages, for example after a process died while writing
@@ -172,11 +172,12 @@ type Replica struct {
 	fenced atomic.Bool
 
 	apply struct {
-		sync.Mutex                     // held while writing frames; guards the fields below
-		w          *sqlitefile.Writer  // holds the write lock while fenced
-		lock       *sqlitedb.WriteLock // excludes other users of the write lock in this process
-		update     *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
-		page1      []byte              // reused buffer for page 1; nil while idle
+		sync.Mutex // held while writing frames; guards the fields below
+		// w writes frames to the WAL. It holds SQLite's write lock to keep applications from writing.
+		w      *sqlitefile.Writer
+		lock   *sqlitedb.WriteLock // excludes other users of the write lock in this process
+		update *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
+		page1  []byte              // reused buffer for page 1; nil while idle
 		// marked is true if the read-only flag on page 1 is known to be on disk. It is reset when SQLite's
 		// write lock is released.
 		marked bool
@@ -326,9 +327,9 @@ func (r *Replica) setApplied(pos walstream.Position) {
 	r.mu.applied = pos
 }
 
-// Sync makes all applied transactions durable and records the position in the state file. It neither
-// checkpoints nor waits for readers. It returns [ErrNotFenced] if the Replica is not fenced, and does
-// nothing if the replica's content is unknown.
+// Sync makes all applied transactions durable and saves the replica's position to disk. It neither checkpoints
+// nor waits for readers. It does nothing if the position is unknown. It returns [ErrNotFenced] unless the
+// Replica holds SQLite's write lock.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
 // Close releases SQLite's write lock but leaves the read-only flag in the database header. If the Replica holds
@@ -356,9 +357,8 @@ func (r *Replica) Overwritten() bool {
 	return r.overwrittenLocked()
 }
 
-// overwrittenLocked reports whether another file appears to have been copied over the replica. A file recorded
-// as a replica has the read-only flag in its header, so a missing flag suggests an overwrite. The caller holds
-// r.record.
+// overwrittenLocked reports whether another file appears to have been copied over the replica. The sign is that
+// the file's header has lost the read-only flag, which a replica normally has. The caller holds r.record.
 func (r *Replica) overwrittenLocked() bool {
 	if last := r.record.state.last; !last.isForFile(r.c.DB.Identity()) || last.maybeDirty || last.position.IsZero() {
 		return false
@@ -367,9 +367,8 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// A replica's header has the read-only flag, but this file's does not. Assume that another file was copied
-	// over the replica, unless the caller has verified the content and no other process has written to the file
-	// since.
+	// The file's header lacks the read-only flag of a replica, which suggests that the file was overwritten.
+	// The exception is a file whose content was verified and has not changed since.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
@@ -412,14 +411,15 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	// With the flag, the node would mistake the file for a damaged replica and repair it instead of saving it
 	// in quarantine.
 	if !overwritten {
-		// A file recorded as a replica must have the read-only flag in the database file's header, not only in
-		// the WAL's image of page 1.
+		// Before saving the position, set the read-only flag in the database file itself, not only in the WAL.
+		// If the flag is missing later, that shows that the file was overwritten.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}
 	}
-	// Flush the page checksums. Apply may run concurrently, so they may already describe a position after pos.
-	// The callback therefore syncs the transaction log again, so that they never get ahead of it on disk.
+	// Flush the page checksums. On disk, the checksums must never be ahead of the transaction log. More
+	// transactions may have been applied since the log was synced above, so the callback syncs the log once
+	// more.
 	if err := r.c.Table.FlushCurrent(func(walstream.Position) error { return r.c.SyncLog(ctx) }); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}

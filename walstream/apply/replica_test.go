@@ -175,7 +175,9 @@ func TestStart(t *testing.T) {
 
 	c = open(t, path, nil)
 	expect(c, apply.StartCrashed, one.Post)
-	c.mustApply(t, two) // reapply the transaction whose position was not recorded
+	// The simulated crash came before the replica saved its position after this transaction. Apply the
+	// transaction again, as a recovering node would.
+	c.mustApply(t, two)
 	assertSameRows(t, s, path, "select * from t")
 	c.close(t)
 

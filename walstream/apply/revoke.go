@@ -9,11 +9,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Revoke locks all SQLite clients out by making the wal-index unusable (see [sqlitefile.RevokeIndex]). Unlike
-// Fence, it does not write to the database. It waits for an open write transaction until ctx is done.
-// Afterwards the Replica holds no lock. It can still read pages, but the caller must treat the files as if
-// another program had replaced them. If the wal-index cannot be written, Revoke returns an error and holds the
-// write lock until the next attempt or Close.
+// Revoke locks all SQLite clients out by invalidating the wal-index (see [sqlitefile.RevokeIndex]). It does not
+// write to the database. It first waits for the write lock, until ctx is done.
+//
+// On success, the Replica releases the lock. It can still read pages, but the caller must reopen the database
+// for any other use. If the wal-index cannot be written, the Replica keeps the lock, so that writers stay
+// blocked.
 func (r *Replica) Revoke(ctx context.Context) error {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -63,9 +64,8 @@ func (r *Replica) checkFilesLocked() error {
 	return r.c.DB.Check()
 }
 
-// diskError reports whether err comes from a failed system call, such as a write to a full disk. The database
-// files are presumed intact after such an error. An attempt to make the database read-only can therefore be
-// retried, with no need to lock out readers.
+// diskError reports whether err comes from a failed system call, such as a write to a full disk. Callers treat
+// such an error as one that can be retried, and other errors as a sign of a damaged database.
 func diskError(err error) bool {
 	_, is := errors.AsType[syscall.Errno](err)
 	return is

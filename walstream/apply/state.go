@@ -51,16 +51,17 @@ type state struct {
 	maybeDirty bool
 	// tainted is true if the database file was found to have changes made outside SQLite.
 	tainted bool
-	// identifies the database file, and the boot of the host in which the state was recorded
+	// file identifies the database file. It includes the kernel's boot ID, which shows whether the host has
+	// rebooted since this state was saved.
 	file sqlitedb.Identity
 	// end is the database file's modification time and size at a clean shutdown, or zero if they are unknown.
-	// The special value "unverified" makes the next start verify every page.
+	// The next start compares them with the file, and verifies every page if they differ. To force that
+	// verification, end can be set to an impossible value.
 	end sqlitedb.Written
 }
 
-// unverified is a sentinel for state.end, the recorded modification time and size. It is stored if the file's
-// content may not match its position. No real file has this value, so the next start sees the file as
-// modified and verifies it.
+// unverified is a modification time and size that no real file has. The replica saves this value when it
+// suspects that its database file is damaged. The next start then sees the file as modified and verifies it.
 var unverified = sqlitedb.Written{At: -1}
 
 // isForFile reports whether s describes the file that id identifies. It allows for device numbers changing

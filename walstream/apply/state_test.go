@@ -94,8 +94,8 @@ func FuzzParseState(f *testing.F) {
 	})
 }
 
-// A replica's recorded state still applies to its database file if the file's device number changes across a
-// reboot. It does not apply to a different file.
+// TestStateOfFile checks how a replica recognizes the database file for which it saved its position. The inode
+// number must match. The device number must match too, except after a reboot, which can renumber disks.
 func TestStateOfFile(t *testing.T) {
 	s := someState(1)
 	for _, c := range []struct {

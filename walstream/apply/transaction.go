@@ -55,9 +55,9 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 	return nil
 }
 
-// rewriteOverwrittenLocked finds checkpointed WAL pages that another process has since overwritten in the
-// database file, and commits them again so that the next checkpoint restores them. Otherwise the damage
-// would become visible when the WAL restarts.
+// rewriteOverwrittenLocked repairs pages that another process overwrote in the database file after a
+// checkpoint. The WAL still has the correct pages, but SQLite will not copy them a second time. Committing them
+// again makes the next checkpoint restore them.
 func (r *Replica) rewriteOverwrittenLocked() error {
 	count, err := r.apply.w.PageCount()
 	if err != nil {
@@ -74,8 +74,8 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	// Apply nothing without the write lock, or while the state file still shows a clean shutdown
-	// (r.apply.clean). In the second case, a later crash would look like a clean shutdown.
+	// Applying requires the write lock. The clean-shutdown flag on disk must also have been cleared, or a later
+	// crash would look like a clean shutdown.
 	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():
@@ -123,9 +123,9 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start every WAL of a replica with page 1, whose read-only flag is set. If an ordinary database is
-			// later put at this path, its header lacks the flag. The mismatch shows that the WAL does not
-			// belong to that database.
+			// Start every WAL of a replica with page 1, which carries the replica's read-only flag. An ordinary
+			// database does not have that flag. So if one is later put at this path, the flag in the WAL shows
+			// that the WAL belongs to another file.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}

@@ -41,10 +41,12 @@ type pageRef struct {
 type batch struct {
 	db *sqlitedb.DB
 	to walPoint
-	// commits is the number of commits, excluding those that only set or clear the database's read-only flag.
-	commits      int
-	pageCount    uint32 // database size after the batch
-	minPageCount uint32 // smallest database size after any of its commits
+	// commits counts the application's commits. It excludes the commits that lsnode itself makes to switch the
+	// database between read-only and writable.
+	commits   int
+	pageCount uint32 // database size after the batch
+	// minPageCount is the smallest size, in pages, that the database had after any commit in this batch.
+	minPageCount uint32
 	// marked is true if the batch's newest image of page 1 has a header that makes the database read-only.
 	marked   bool
 	refs     []pageRef // one per page, sorted by page number
@@ -165,9 +167,9 @@ type commitScan struct {
 	// marked is true if the most recently scanned image of page 1 has the read-only flag set in its header.
 	marked bool
 
-	// prevPage1Sum is the checksum that page 1 had before the scanned frames. Page checksums ignore the
-	// read-only flag in the database header. If the first scanned image of page 1 has the same checksum, only
-	// that flag can have changed. The field is 0 if the checksum is unknown, not needed or already used.
+	// prevPage1Sum is the checksum that page 1 had before the scan began, or 0 if it is not available. It helps
+	// to recognize a commit that only clears the read-only flag in the header, because checksums ignore that
+	// flag. It is used for the first image of page 1 and then reset to 0.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -176,9 +178,9 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// Page checksums ignore the read-only flag in the database header. If page 1 has the same checksum as
-		// before the scan, only that flag can have changed. Then lsnode, not the application, is taken to have
-		// written the page.
+		// Detect the commit with which lsnode made the database writable, so that it is not counted as an
+		// application's commit. It changes only the read-only flag in page 1. Checksums ignore that flag, so
+		// the page's checksum stays the same.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
@@ -206,9 +208,9 @@ func (b *batch) dedupe() {
 	b.refs = b.refs[:end]
 }
 
-// addGrownPages adds to b the pages by which the database grew but which have no frame in the batch. A
-// replica could not otherwise know their content. These include pages that one commit truncated away and a
-// later commit brought back.
+// addGrownPages completes a batch in which the database grew. Some of the new pages may have no WAL frame in
+// the batch, for example if one commit truncated them and a later one brought them back. A replica needs their
+// content, so addGrownPages adds them to the batch.
 func (r *reader) addGrownPages(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())
@@ -265,7 +267,9 @@ func (b *batch) image(i int, buf []byte) error {
 		last := i
 		for !b.frames.has(e.frame) && last+1 < len(b.refs) && b.refs[last+1].frame == b.refs[last].frame+1 &&
 			last-i < framesBytes/len(buf) {
-			last++ // read ahead: bulk loads write pages in ascending order
+			// Extend the read to the next page's frame, which is adjacent in the WAL. Bulk loads write pages in
+			// order, so one read can fetch many pages.
+			last++
 		}
 		raw, err := b.frames.get(e.frame, b.refs[last].frame)
 		if err != nil {

@@ -39,19 +39,21 @@ type Capture struct {
 	load          bulkLoad
 	forceBackoff  backoff
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
-	// lastFileState is an earlier state of the database file. Comparing it with the current state reveals
-	// writes that bypass SQLite while checkpoints are possible.
+	// lastFileState holds the database file's change time and size and the checkpoint progress, as last
+	// observed. If the file has changed since then without a checkpoint, a program has bypassed SQLite.
 	lastFileState fileState
 	// suspect is true if a program may have written to the database file without SQLite. While it is set,
 	// capture compares every page with its checksum before shipping. It is cleared when that comparison passes,
 	// and by Resume or Rebase.
 	suspect bool
-	// tainted is set once a commit has modified a page that was overwritten outside SQLite. Every attempt to
-	// ship new commits then fails with this error, until the next Resume or Rebase.
+	// tainted holds an error once capture finds a commit that is based on a damaged page. Here, damaged means
+	// that a program overwrote the page without using SQLite. Capture then refuses to ship new commits until it
+	// is started again with [Capture.Resume] or [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
-	// forcedSalt is the WAL's salt when capture last blocked writers to let the WAL restart. If the salt is
-	// later unchanged, the restart did not happen, and forcedSalt is reset to zero.
+	// forcedSalt lets capture detect that its last attempt to force a WAL restart had no effect. It is the
+	// WAL's salt at that attempt, and a restart would have changed the salt. It is cleared once the failure has
+	// been noticed.
 	forcedSalt  sqlitefile.Salt
 	checkpoints sync.WaitGroup // background checkpoints started by Run
 	// awaited is the wal-index header that was current when capture last busy-waited for a checkpoint to
@@ -69,8 +71,8 @@ type Capture struct {
 // Stats holds the counters of a Capture since New.
 type Stats struct {
 	Transactions uint64 // transactions shipped
-	// Commits is the number of commits in the shipped transactions. A transaction from Rebase counts as one
-	// commit.
+	// Commits is the number of SQLite commits shipped. One shipped transaction can combine several commits. If
+	// capture found the changes by comparing pages instead of reading the WAL, they count as one commit.
 	Commits  uint64
 	Pages    uint64 // pages in the shipped transactions
 	Restarts uint64 // WAL restarts observed
@@ -179,9 +181,13 @@ type pollResult struct {
 	// lock.
 	idle bool
 	// captured is true if the poll found new frames or a restarted WAL.
-	captured       bool
-	behind         bool // the read lock could not be switched yet, or the wal-index was torn; poll again soon
-	restartBlocked bool // everything is checkpointed, but our read lock still prevents a restart
+	captured bool
+	// behind is true if the poll could not finish its work and should be repeated soon. Either a read lock that
+	// it needs was unavailable, or the wal-index was inconsistent.
+	behind bool
+	// restartBlocked is true if the whole WAL is checkpointed, but capture's read lock still keeps SQLite from
+	// restarting the WAL.
+	restartBlocked bool
 }
 
 // stepLocked ships all new commits and then chooses which of SQLite's read locks to hold. If the whole WAL is
@@ -222,14 +228,16 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// switchReadLockLocked switches to read lock 0, which lets the WAL restart, if all frames up to h are
-// checkpointed. Otherwise it switches to a read lock that prevents a restart. Everything up to h must have
-// been captured. again is true if the switch is not possible yet, so the caller should poll again soon.
+// switchReadLockLocked allows or prevents a WAL restart by choosing which SQLite read lock to hold. It allows a
+// restart if every frame has been checkpointed. The caller must already have captured all frames that the given
+// wal-index header covers.
+//
+// It returns true if the lock cannot be switched yet. The caller should then poll again soon.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// Keep the current read lock if the WAL has restarted since h was read. The count of checkpointed frames
-	// read above may then refer to the new WAL, of which nothing has been captured yet. Checking the salt
-	// afterwards detects this, because SQLite changes the salt before it resets the count.
+	// If the WAL has just restarted, the number of checkpointed frames may refer to the new WAL, which is not
+	// captured yet. Keep the current read lock in that case. SQLite changes the salt before it resets that
+	// number, so the salt must be checked second.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -274,7 +282,8 @@ func (c *Capture) resealLocked() error {
 	return nil
 }
 
-// readLocked verifies that h continues the captured WAL and reads the new commits up to h.
+// readLocked reads the commits that were added to the WAL since the last capture. The argument is the current
+// wal-index header. It returns an error if the page size has changed or commits may have been missed.
 func (c *Capture) readLocked(h sqlitefile.IndexHeader) (*batch, error) {
 	if h.PageSize != 0 && h.PageSize != c.db.PageSize() {
 		return nil, fmt.Errorf("%w: from %d to %d", ErrPageSize, c.db.PageSize(), h.PageSize)
@@ -300,7 +309,8 @@ func (c *Capture) discontinuityLocked(h sqlitefile.IndexHeader) string {
 }
 
 // shipLocked ships a batch, if it has commits, and then advances the page checksums, WAL location and position.
-// It returns ErrFenced if the batch leaves the database read-only.
+// If a commit in the batch has left the read-only flag set in the database header, it ships nothing and returns
+// ErrFenced.
 func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 	if b.marked {
 		return ErrFenced

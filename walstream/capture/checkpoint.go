@@ -23,8 +23,10 @@ const (
 	checkpointRetry = 100 * time.Microsecond
 	minForceBackoff = 100 * time.Millisecond // initial delay after a forced WAL restart fails
 	maxForceBackoff = 10 * time.Second
-	nextPass        = 10 * time.Millisecond // delay between checkpoints that have little to copy
-	retryStuck      = time.Second           // delay after a checkpoint that could not copy anything, usually because of readers
+	// nextPass is the delay before another checkpoint if only a few frames are left to copy. It keeps small
+	// checkpoints from running back to back.
+	nextPass   = 10 * time.Millisecond
+	retryStuck = time.Second // delay after a checkpoint that could not copy anything, usually because of readers
 )
 
 // checkpointer runs checkpoints, one at a time.
@@ -58,10 +60,11 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due reports whether a checkpoint should start, given the number of WAL frames already copied to the database
-// file. It returns false if a checkpoint is running, or if the WAL is shorter than the threshold or fully
-// copied. Normally a checkpoint is due as soon as the frames left to copy reach the threshold. If fewer are
-// left, or if readers blocked the last checkpoint, the next one is due only after a pause.
+// due reports whether a checkpoint should start now. One is due when the number of WAL frames not yet
+// checkpointed reaches the threshold.
+//
+// Once the WAL itself is that long, a smaller remainder is also checkpointed, but only after a pause. A
+// checkpoint that readers blocked is likewise retried only after a pause.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -70,8 +73,8 @@ func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) b
 	if h.MaxFrame < threshold || copied >= h.MaxFrame {
 		return false
 	}
-	// If a long-running reader kept the last checkpoint from copying anything, an immediate retry would fail
-	// too.
+	// Wait longer if the last checkpoint could not copy anything. A long-running reader is probably in the way,
+	// so an immediate retry would be wasted.
 	pause := nextPass
 	if k.last.stuck && k.last.salt == h.Salt && k.last.copied == copied {
 		pause = retryStuck
@@ -112,9 +115,9 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 // copyAll tries to checkpoint the whole WAL and returns the number of frames still to be copied. The caller
 // must block writers, so that no new commit triggers an automatic checkpoint.
 //
-// If another checkpoint is running, copyAll polls for up to longestHold. It does not queue for the checkpoint
-// lock. It would then take the lock even with nothing left to copy, which could make an application's
-// checkpoint fail.
+// If another checkpoint is running, copyAll polls for up to longestHold instead of blocking on the checkpoint
+// lock. A blocking wait would acquire the lock even if nothing were left to copy. That could make an
+// application's checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
@@ -153,9 +156,8 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	if c.ckpt.due(h, copied, c.cfg.CheckpointFrames) {
 		c.checkpoint(ctx, t)
 	}
-	// Forcing the WAL to restart blocks writers, so do it only if the WAL is long and mostly checkpointed, and
-	// the backoff has expired. If many frames are not checkpointed yet, a background checkpoint must copy them
-	// first. If a reader prevents that, blocking writers would not help.
+	// Forcing a WAL restart blocks writers, so do it only when the WAL is long. Wait until background
+	// checkpoints have copied most frames, to keep the interruption short. Also leave a delay between attempts.
 	if h.MaxFrame < c.cfg.ForceFrames || h.MaxFrame-min(copied, h.MaxFrame) > c.cfg.ForceFrames/2 || !c.forceBackoff.ready() {
 		return nil
 	}
@@ -167,7 +169,8 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 		return nil
 	}
 	if !c.ckpt.TryLock() {
-		return nil // a checkpoint is running, which may make a forced restart unnecessary
+		// A checkpoint is running. The WAL may restart on its own afterwards, so do not block writers yet.
+		return nil
 	}
 	defer c.ckpt.Unlock()
 	return c.forceRestartLocked(ctx)
@@ -249,7 +252,8 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 	now, cancel := context.WithCancel(ctx)
 	cancel() // with a canceled context, Restart tries once and does not wait for readers
 	_, err := w.Restart(now, maxIdleWALBytes)
-	// Release also drops the caller's write lock, which the caller was about to release anyway.
+	// The WAL writer shares the caller's write lock, so this call releases that lock. The caller no longer
+	// needs it.
 	return errors.Join(err, w.Release())
 }
 

@@ -27,12 +27,12 @@ type Config struct {
 	DB *sqlitedb.DB
 	// Name is the database's name in the cluster.
 	Name string
-	// Epoch is the primary's current epoch, which the Post position of every shipped transaction carries.
+	// Epoch is the primary's current epoch. Capture labels each transaction that it ships with this epoch.
 	Epoch walstream.Epoch
 	// Start is the position of the last transaction in this node's transaction log, or zero if that log is
 	// empty.
 	Start walstream.Position
-	// Place is the WAL location that corresponds to Start, or zero if it is unknown.
+	// Place is the location in the WAL at which the previous capture stopped, or zero if it is unknown.
 	Place walstream.Place
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
 	// transaction.
@@ -66,8 +66,8 @@ type Config struct {
 	// ForceFrames is the WAL length in frames from which capture may briefly block writers so that the WAL can
 	// restart. The default is 900.
 	ForceFrames uint32
-	// NoCheckpoint disables capture's checkpoints and forced restarts, leaving the length of the WAL to the
-	// application.
+	// NoCheckpoint stops capture from running checkpoints and from forcing the WAL to restart. The application
+	// must then keep the WAL short itself.
 	NoCheckpoint bool
 }
 
@@ -115,11 +115,13 @@ var (
 	// database file is missing, the error also wraps fs.ErrNotExist. Close the DB and reopen it.
 	ErrReplaced = errors.New("the database file was replaced")
 	// ErrRewritten means that the database file was changed other than through SQLite's WAL. This package
-	// reports it as a [*Rewritten]. To continue despite the damaged pages, call [Capture.Ignore]. To capture
-	// the changes instead, reopen the DB and call [Capture.Rebase]. Reopening is necessary because SQLite takes
-	// the database size from the wal-index.
+	// reports it as a [*Rewritten]. To continue despite the damaged pages, call [Capture.Ignore].
+	//
+	// To capture the changes instead, reopen the DB and call [Capture.Rebase]. Without reopening, SQLite would
+	// keep using the old database size that is cached in the wal-index.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
-	// ErrNotResumed means that Resume or Rebase must succeed first. It is also returned after Close.
+	// ErrNotResumed means that the Capture was used before [Capture.Resume] or [Capture.Rebase] had started it
+	// successfully, or after it was closed.
 	ErrNotResumed = errors.New("capture has no WAL offset yet")
 )
 

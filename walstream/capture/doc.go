@@ -11,14 +11,24 @@
 //	         └─ discontinuous: Rebase ─┘  ├─ Drain     ships everything, blocks writers
 //	                                      └─ Snapshot  a position, its pages, its checksum table
 //
-// Invariants:
+// # Read locks
 //
-//   - No commit is missed. From Resume or Rebase until Close, Capture holds one of SQLite's read locks, as an
-//     OFD lock and without a read transaction. Normally it holds a lock whose read mark is unused, which
-//     prevents a WAL restart but lets checkpoints copy every frame. Once everything is captured and
-//     checkpointed, it holds read lock 0 instead. The WAL can then restart once, but no new frame can be
-//     checkpointed, so it cannot restart again. Each lock is acquired before the previous one is released. An
-//     idle Capture has no SQLite connection open.
+// When the WAL restarts, SQLite overwrites its frames. Capture must read them first, so it controls restarts
+// with SQLite's read locks. Each read lock has a read mark, a frame number beyond which checkpoints may not
+// copy. Capture uses two kinds of lock:
+//
+//   - Normally it holds a lock whose mark is set to "unused". This lock prevents a restart, but lets
+//     checkpoints copy every frame.
+//   - Once every frame is captured and checkpointed, it holds read lock 0 instead. This lock allows a restart,
+//     but blocks checkpoints. A second restart would need a checkpoint, so the new frames are safe.
+//
+// Capture takes these locks directly, as OFD locks, without a read transaction. An idle Capture has no SQLite
+// connection open.
+//
+// # Invariants
+//
+//   - No commit is missed. From Resume or Rebase until Close, Capture always holds a read lock. It acquires
+//     each lock before it releases the previous one.
 //   - Only the wal-index determines what is committed. A commit frame beyond its MaxFrame may never take
 //     effect.
 //   - If the Sink fails, the position, WAL location and checksum table do not change.
@@ -29,35 +39,41 @@
 //
 // # SQLite behavior that shaped the design
 //
-//   - The wal-index is updated after the last file write, and therefore after the last inotify event. The delay
-//     is the fsync of the WAL (synchronous=FULL) or of the database (checkpoints). Instead of searching for
-//     commit frames beyond MaxFrame, capture tests whether the write lock or checkpoint lock is held
-//     (F_OFD_GETLK disturbs no one), and polls rapidly while it is.
-//   - A read transaction would also pin the WAL, but checkpoints stop at its read mark. With an application
-//     that commits continuously, that mark is always one commit behind, so the application's checkpoints would
-//     never complete, and beyond 1,000 frames each of its commits would attempt one. With an unused mark they
-//     complete, and the WAL can restart if capture switches to read lock 0 before the next commit. Capture
-//     spins on the wal-index to catch that moment, using the CPU that the application leaves idle while it
-//     waits for the disk.
-//   - During a bulk load the WAL is long after every commit, so the application checkpoints each time and waits
-//     for two fsyncs. SQLite skips that checkpoint if another process holds the checkpoint lock. Capture
-//     therefore holds the lock during a bulk load and runs the checkpoints itself. If the WAL still grows too
-//     long, capture releases the lock so that the application checkpoints too.
-//   - A checkpoint that has copied every frame still holds read lock 0 for a moment.
-//   - FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying. A lock with an
-//     unused mark does not limit it.
-//   - Those checkpoints hold the write lock while they wait for readers. Code that waits for the write lock
-//     must therefore hold no read lock, or must keep switching read locks while it waits (blockWritersLocked).
-//   - With several continuous writers, the WAL may never be fully checkpointed. Capture therefore blocks
-//     writers briefly to complete a checkpoint, and limits the fraction of time that it does so. The last few
-//     frames must be synced while writers are blocked, because the WAL may restart only when the database file
-//     is durable. All other frames are synced beforehand.
-//   - The kernel tears down a one-shot inotify watch (IN_ONESHOT) inside the application's write, which slows
-//     its commits by up to a quarter at a few hundred per second. Watches therefore persist. A watch is muted
-//     only if its file keeps reporting writes, because muting takes two system calls with a path lookup and
-//     would add 80 µs to the lag of an isolated commit.
-//   - An empty WAL proves nothing about continuity. Every database has one, with zero salts, after its last
-//     connection closes.
+// A commit or checkpoint shows in the wal-index only after its last file write, and so after the last inotify
+// event. The delay is an fsync. Capture therefore polls rapidly while the write lock or checkpoint lock is
+// held. It tests those locks with F_OFD_GETLK, which does not disturb their holder.
+//
+// An ordinary read transaction would also prevent a restart, but checkpoints would stop at its read mark. If
+// the application commits continuously, that mark is always one commit behind. Checkpoints would never
+// complete, and beyond 1,000 frames every commit would attempt one.
+//
+// With an unused mark, checkpoints complete. The WAL can then restart, but only if capture switches to read
+// lock 0 before the next commit. Capture spins on the wal-index to catch that moment. This uses CPU time that
+// the application leaves idle while it waits for the disk.
+//
+// During a bulk load the WAL is long after every commit, so the application checkpoints each time and waits for
+// two fsyncs. SQLite skips that checkpoint if another process holds the checkpoint lock. Capture therefore
+// holds the lock during a bulk load and runs the checkpoints itself. If the WAL still grows too long, capture
+// releases the lock so that the application checkpoints too.
+//
+// A checkpoint that has copied every frame still holds read lock 0 for a moment.
+//
+// FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying, which an unused mark
+// does not. They hold the write lock while they wait. Code that waits for the write lock must therefore hold no
+// read lock, or keep switching read locks (see blockWritersLocked).
+//
+// With several continuous writers, the WAL may never be fully checkpointed. Capture therefore blocks writers
+// briefly to complete a checkpoint, and limits the fraction of time that it does so. The WAL may restart only
+// when the database file is durable. Capture syncs most frames beforehand, and only the last few while writers
+// are blocked.
+//
+// The kernel removes a one-shot inotify watch inside the application's write call. At a few hundred commits per
+// second, that slows commits by up to a quarter. Capture therefore uses persistent watches, and turns off their
+// events only while a file keeps reporting writes. Doing so after every event would add 80 µs of system calls
+// to the lag of an isolated commit.
+//
+// An empty WAL does not prove that no commit was missed. Every database has an empty WAL, with zero salts,
+// after its last connection closes.
 //
 // # Writes that bypass SQLite
 //

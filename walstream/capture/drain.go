@@ -45,8 +45,8 @@ func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) 
 }
 
 // Snapshot opens a snapshot of the database and returns it with its position and a copy of its page checksums.
-// The Sink has accepted everything up to that position, and capture continues. The caller must close the
-// snapshot, which can keep the WAL from restarting while it is open.
+// All commits up to that position have been shipped when it returns, and capture continues. The caller must
+// close the snapshot, which can keep the WAL from restarting while it is open.
 func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 	fail := func(err error) (*sqlitedb.Snapshot, walstream.Position, *pagesum.Table, error) {
 		return nil, walstream.Position{}, nil, fmt.Errorf("snapshot %s: %w", c.cfg.Name, err)
@@ -56,8 +56,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.release()
 	for {
-		// Ship what is committed so far. The rest is buffered while writers are blocked, and must fit in
-		// memory.
+		// Ship the existing commits before blocking writers. Commits that arrive after this step must be
+		// buffered in memory, so there should be few of them.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -75,9 +75,9 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 }
 
-// snapshotLocked blocks writers just long enough to read the uncaptured commits into memory and open the
-// snapshot. It returns a nil snapshot and no error if the commits do not fit in memory or the wal-index is
-// torn.
+// snapshotLocked opens a database snapshot and buffers in memory the commits in it that have not been shipped
+// yet. It blocks writers meanwhile, so that the two match exactly. It returns nil and no error if the caller
+// should retry, because the commits do not fit in memory or the wal-index is inconsistent.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
@@ -127,10 +127,11 @@ func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, 
 	}
 }
 
-// Flush ships everything committed before the call and returns the resulting position. It waits for writers
-// only to recover a torn wal-index, or to add checksums that some SQLite versions omit from committed WAL
-// frames. Without those checksums, SQLite would discard the commits when it recovers the WAL after a power
-// loss.
+// Flush ships everything committed before the call and returns the resulting position.
+//
+// It normally does not wait for writers, but two repairs need the write lock. One rebuilds an inconsistent
+// wal-index. The other adds the checksums that some SQLite versions omit from committed WAL frames. Without
+// those checksums, the commits would be lost in a power failure.
 func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	if err := c.acquire(ctx); err != nil {
 		return walstream.Position{}, fmt.Errorf("flush %s: %w", c.cfg.Name, err)

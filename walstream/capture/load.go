@@ -4,22 +4,23 @@ import "time"
 
 const (
 	largeCommit = 100 // commits count as large if they average at least this many pages
-	// loadFrames is the WAL length in frames at which capture stops suppressing the application's checkpoints.
-	// Below this length, capture holds the checkpoint lock during a bulk load, so that the application's
-	// commits do not wait for checkpoints.
+	// loadFrames limits the length of the WAL, in frames, during a bulk load. SQLite normally runs a checkpoint
+	// inside each large commit, which is slow, so capture suppresses those checkpoints. Once the WAL reaches
+	// this length, capture allows them again.
 	loadFrames = 4000
 	loadPause  = 50 * time.Millisecond // time without commits that ends a bulk load
 )
 
 // bulkLoad detects a run of consecutive large transactions.
 type bulkLoad struct {
-	// large counts the consecutive shipped batches of commits that averaged at least largeCommit pages per
-	// commit.
+	// large counts how many shipped transactions in a row were large. A transaction is large if its commits
+	// average at least largeCommit pages.
 	large     int
 	idleSince time.Time // when polls of the WAL began to find nothing new; zero if the last poll found work
 }
 
-// noteCapture records the size of a shipped transaction.
+// noteCapture updates the count of consecutive large transactions after a transaction is shipped. A small
+// transaction or a pause resets the count.
 func (l *bulkLoad) noteCapture(commits, pages int) {
 	large := pages >= commits*largeCommit
 	if !large || l.paused() {
@@ -56,8 +57,8 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	// Our own checkpoint is running, and releasing the checkpoint lock would have to wait for it. Keep the lock
-	// for now. When that checkpoint finishes, it triggers a poll, which calls this function again.
+	// The application should be allowed to checkpoint again, but releasing the lock would block until our own
+	// checkpoint ends. Keep the lock for now. This function is called again when that checkpoint finishes.
 	case c.ckpt.running():
 		return nil
 	}

@@ -18,10 +18,11 @@ const (
 	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// These constants limit busy-waiting for a checkpoint. By default, the application runs one as soon as the WAL
-// has 1,000 frames, and it takes a few milliseconds. Capture busy-waits for it to end, so that it can let the
-// WAL restart before the next commit. It does so only if the WAL has at least longWAL frames, and for at most
-// longestCopy.
+// These constants limit how capture busy-waits for the application's automatic checkpoint. By default, SQLite
+// starts that checkpoint at 1,000 WAL frames and finishes within a few milliseconds. Capture waits for its end,
+// in order to let the WAL restart before the next commit.
+//
+// longWAL is the number of frames from which capture waits, and longestCopy is the longest wait.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond

@@ -11,14 +11,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Resume continues capturing where the previous capture stopped. It takes a read lock on the WAL and verifies
-// that no commit was missed. The last captured frame must still be in the WAL, with the same salts and running
-// checksum. A sample of pages in the database file must also match their checksums in Config.Table. Resume then
-// ships any newer commits, and Run may be called.
+// Resume continues capturing where the previous capture stopped, and ships the commits made since. Call it
+// before Run.
 //
-// If verification fails, the error wraps a [*Discontinuity] or a [*Rewritten]. The caller can then call Rebase
-// or discard the database's content. After a Rewritten error, it can also call Ignore and try again. A failed
-// Resume leaves no new lock held, and may be retried.
+// It first takes a read lock on the WAL and verifies that no change was missed:
+//
+//   - The last captured frame must still be in the WAL. Otherwise the error wraps a [*Discontinuity].
+//   - A sample of the database's pages must match their known checksums. Otherwise the error wraps a
+//     [*Rewritten].
+//
+// After either error, the caller can use [Capture.Rebase] to find the changes by comparing all pages. It can
+// also accept mismatched pages with [Capture.Ignore] and try again. A failed Resume leaves no new lock held.
 func (c *Capture) Resume(ctx context.Context) (err error) {
 	defer func() {
 		if err != nil {
@@ -212,8 +215,8 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
-		// Retry if the frames did not match the wal-index. Our read transaction does not keep a fully checkpointed
-		// WAL from restarting, so the frames can change during the count.
+		// A fully checkpointed WAL can restart despite our read transaction. Its frames are then overwritten
+		// while we count the commits in them. Retry if that happens.
 		if commits, proven, err = uncaptured(ctx, db, place, table); !errors.Is(err, errFrames) {
 			break
 		}
@@ -259,8 +262,8 @@ func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// page1At returns the checksum of page 1 as of the given WAL frame. It returns 0 if that is unknown because
-// a checkpoint may have written a newer page 1 to the file.
+// page1At returns the checksum that page 1 had at the given WAL frame. It returns 0 if a checkpoint may have
+// overwritten that version of the page.
 func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Checksum, error) {
 	last, err := db.Index().Lookup(1, frame)
 	if err != nil {
