@@ -32,8 +32,8 @@ func TestDefaults(t *testing.T) {
 			for i, d := range defaults {
 				w.must(fmt.Sprintf("ALTER TABLE t ADD COLUMN c%d %s DEFAULT %s", i, typ, d))
 			}
-			// Besides running the statement, ops checks that the decoded rows, including their defaults, equal those
-			// that SQLite returns.
+			// This call runs the statement and then checks that the decoded rows, including their default
+			// values, equal the rows that SQLite returns.
 			w.ops("ALTER TABLE t ADD COLUMN team REFERENCES t ON DELETE SET DEFAULT ON UPDATE CASCADE")
 			table := w.tracker.Tables()[0]
 			parsed, err := parseTable(table.Name, table.SQL, table.Root)

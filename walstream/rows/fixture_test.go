@@ -451,8 +451,8 @@ func (w *fixture) step(extra ...uint32) (events []Event, err error) {
 	return events, err
 }
 
-// checkNames checks that [Names], which detects changed tables without decoding rows, misses no table. The
-// touched argument holds the tables for which [Tracker] emitted an event.
+// checkNames checks that [Names], which detects changed tables without decoding rows, misses no table. The map
+// argument holds the names of the tables that really changed.
 func (w *fixture) checkNames(now image, changed []uint32, touched map[string]bool) error {
 	names := w.names
 	if w.fresh {

@@ -29,15 +29,17 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 }
 
 // TestReadByKey checks that reading a WITHOUT ROWID table in chunks misses no row, while other rows are
-// inserted and deleted. Each chunk resumes from the cursor of the last row read. Rows may be read twice only if
-// that row was deleted and its cursor holds just a hash of the key. A hash does not reveal where the key sorts.
+// inserted and deleted. Each chunk resumes after the last row of the previous chunk, which a cursor identifies.
+//
+// Some cursors hold only a hash of the row's key. If the row behind such a cursor is deleted, the place to
+// resume is lost. Only then does the test allow rows to be read twice.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		// seeks is true if every cursor holds its row's full key. A read can then resume at the exact position
-		// even after that row is deleted, so no row may be read twice.
+		// seeks is true if a chunked read can resume at the exact place even after the last row that it read is
+		// deleted. The test then requires that no row is read twice.
 		seeks bool
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},

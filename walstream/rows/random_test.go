@@ -65,8 +65,7 @@ func (r *sqlGenerator) value() string {
 	return fmt.Sprintf("'%c%d'", 'a'+r.IntN(26), r.IntN(1000))
 }
 
-// kinds lists the table shapes under test, each with its CREATE statement and a key column. The free field is
-// unused.
+// kinds lists the table shapes under test, each with its CREATE statement and a key column.
 var kinds = []struct{ sql, key, free string }{
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY, v, w)", "id", "v w"},
 	{"CREATE TABLE %s(id INTEGER PRIMARY KEY AUTOINCREMENT, v TEXT, w REAL DEFAULT 1, n NUMERIC, u INT UNIQUE)", "id", "v w n"},

@@ -16,9 +16,11 @@ func (t *Tracker) Tables() []*Table {
 	return all
 }
 
-// Read passes the rows of table to the callback, until the callback returns false or an error. Rowid tables are
-// read in rowid order. If the after argument is not nil, the read starts behind that rowid. The argument is
-// ignored for a WITHOUT ROWID table; use [Tracker.ReadByKey] to resume such a read.
+// Read passes the rows of table to the callback, until the callback returns false or an error.
+//
+// A rowid table is read in rowid order. To resume a read, pass the last rowid seen; Read then returns only rows
+// with a greater rowid. That rowid is ignored for a WITHOUT ROWID table, which needs [Tracker.ReadByKey] to
+// resume.
 func (t *Tracker) Read(p Pages, table *Table, after *int64,
 	each func(rowid int64, row []Value) (more bool, err error)) error {
 	s, err := openState(p, t.pageSize)
@@ -82,7 +84,8 @@ func (r *tableScan) canSkip(n *node, i int) bool {
 	}
 	b, err := n.cellBytes(i)
 	if err != nil {
-		return false // the caller then reads this cell and reports the error
+		// The cell is corrupt. Do not skip it, so that the scan fails when it tries to read the cell.
+		return false
 	}
 	last, used := varint(b[4:])
 	return used > 0 && int64(last) <= *r.after

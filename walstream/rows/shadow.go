@@ -65,9 +65,9 @@ func shadowTable(virtual, sql, table string) (shadow, certain bool) {
 	return suffixes != nil && suffixes.MatchString(suffix) && !optionOmits(module, options, suffix), true
 }
 
-// optionOmits reports whether the options of a full-text table make SQLite omit the shadow table with the
-// given name suffix. An application may then have an ordinary table of that name, typically one that holds
-// the indexed text.
+// optionOmits reports whether a full-text table's options keep SQLite from creating the shadow table with the
+// given name suffix. For example, a full-text table "docs" with external content has no shadow table
+// "docs_content". A table named "docs_content" then belongs to the application.
 func optionOmits(module string, options map[string]string, suffix string) bool {
 	_, external := options["content"]
 	switch module + " " + suffix {

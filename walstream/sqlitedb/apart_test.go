@@ -19,7 +19,8 @@ func useStack(kb int) byte {
 	return page[kb%len(page)] + page[0]
 }
 
-// A goroutine's stack stays small after it runs a deep call through Apart.
+// Apart runs a function on a separate goroutine, so the caller's stack stays small even if the function needs a
+// large one.
 func TestApart(t *testing.T) {
 	// The test starts 100 goroutines. Each makes a call that uses 200 KiB of stack, and may keep at most 32 KiB
 	// afterwards.

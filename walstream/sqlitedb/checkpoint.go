@@ -35,7 +35,9 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	f.Stamp = &db.ckpt.stamp // lets Touched distinguish this checkpoint's writes from those of other processes
+	// Have the checkpoint record the file's new change time and size, so that its writes are not later mistaken
+	// for another process's.
+	f.Stamp = &db.ckpt.stamp
 	copy := sqlitefile.Checkpoint
 	if db.ckpt.held.Load() {
 		copy = sqlitefile.CheckpointHeld
@@ -43,12 +45,12 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	return copy(f, limit)
 }
 
-// HoldCheckpoints takes the checkpoint lock, so that only this DB can checkpoint. SQLite then skips automatic
-// checkpoints and reports explicit ones as busy. [DB.AllowCheckpoints] and [DB.Recover] release the lock.
-// [DB.Rest] also releases it if it closes the descriptor that holds the lock.
+// HoldCheckpoints takes SQLite's checkpoint lock, so that only this DB can checkpoint. Other connections then
+// skip automatic checkpoints, and their explicit ones report busy. HoldCheckpoints does nothing if a checkpoint
+// is running; use [DB.HoldsCheckpoints] to find out whether it took effect.
 //
-// HoldCheckpoints does nothing if a checkpoint is running; use [DB.HoldsCheckpoints] to find out whether it
-// took effect.
+// [DB.AllowCheckpoints] and [DB.Recover] release the lock. [DB.Rest], which frees an idle database's resources,
+// may release it too.
 func (db *DB) HoldCheckpoints() error {
 	if !db.ckpt.TryLock() {
 		return nil
@@ -77,8 +79,9 @@ func (db *DB) AllowCheckpoints() error {
 	return sqlitefile.Unlock(db.ckpt.shm, sqlitefile.LockCheckpoint, 1)
 }
 
-// AdmitReaders sets a read mark in the wal-index, so that clients without write access to the -shm file can
-// read. It does nothing while this DB is checkpointing, because a checkpoint sets that read mark too.
+// AdmitReaders lets clients without write access to the -shm file read the database. A reader needs a read mark
+// in the wal-index, and such clients cannot set one, so AdmitReaders sets it for them. It does nothing while
+// this DB is checkpointing, because a checkpoint also sets that mark.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil
@@ -114,8 +117,9 @@ func (db *DB) MarkFile(ctx context.Context, mark byte) (err error) {
 	return sqlitefile.MarkFile(f, mark)
 }
 
-// checkpointFiles returns the DB's files with Shm replaced by the descriptor for checkpoint locks. The
-// caller holds db.ckpt.
+// checkpointFiles returns the open files that a checkpoint uses. They include a second descriptor of the -shm
+// file, opened on demand, which keeps the checkpoint's locks independent of the DB's other locks. The caller
+// holds db.ckpt.
 func (db *DB) checkpointFiles() (sqlitefile.Files, error) {
 	f := db.Files()
 	if db.ckpt.shm == nil {
@@ -140,9 +144,9 @@ func (db *DB) Rest() (closed bool, err error) {
 	return closed, errors.Join(err, db.index.Rest())
 }
 
-// closeCheckpointFile closes the descriptor for checkpoint locks and reports whether it did. It keeps the
-// descriptor if SQLite connections may be open in this process, because closing it would drop their POSIX
-// locks. The caller holds db.ckpt.
+// closeCheckpointFile closes the extra descriptor of the -shm file that checkpoints use, and reports whether it
+// did. It does nothing if this process may have SQLite connections to the database, because closing any
+// descriptor of the file would drop their POSIX locks. The caller holds db.ckpt.
 func (db *DB) closeCheckpointFile() (bool, error) {
 	db.mu.Lock()
 	defer db.mu.Unlock()

@@ -22,10 +22,11 @@ type Conn struct {
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill declares that the caller holds the write lock until the DB is closed, and stops the DB from
-// opening new SQLite connections. A snapshot normally opens a connection, whose read transaction keeps the
-// pages from changing. With writers blocked, that is unnecessary. Snapshots then work even if the file was
-// renamed or unlinked, when SQLite could not open it by name.
+// StandStill makes later snapshots work without a SQLite connection, so that they succeed even if the database
+// file was renamed or unlinked. The DB opens no new SQLite connections afterwards.
+//
+// The caller must hold the write lock until the DB is closed. That lock replaces the read transaction that
+// normally keeps a snapshot's pages from changing.
 func (db *DB) StandStill() { db.noConnect.Store(true) }
 
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].
@@ -108,8 +109,8 @@ func (c *Conn) Exec(sql string) error {
 }
 
 // BeginRead starts a read transaction and acquires its read lock immediately, rather than at the first query.
-// SQLite uses read lock 0 if every frame has been checkpointed. BeginRead can block during a recovery of the
-// wal-index, for at most the busy timeout. It does nothing on a Conn created after [DB.StandStill].
+// It can block during a recovery of the wal-index, for at most the busy timeout. It does nothing if c has no
+// underlying SQLite connection; see [DB.StandStill].
 func (c *Conn) BeginRead() error {
 	if c.reading {
 		return errors.New("begin read: a read transaction is already open")

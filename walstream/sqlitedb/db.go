@@ -18,9 +18,9 @@ import (
 // ErrClosed is wrapped by the error for opening a connection or snapshot on a DB that has been closed.
 var ErrClosed = errors.New("database is closed")
 
-// ErrMoved means that the database, -wal or -shm path of an open DB now refers to a different file or to none.
-// [DB.Conn] and a connection's first [Conn.BeginRead] fail with it. Otherwise the connection would open the
-// wrong file, and could create a WAL while another process is about to restore one.
+// ErrMoved means that the database, -wal or -shm file was moved, deleted or replaced while a DB had it open.
+// SQLite opens these files by name, so a new connection would use the wrong file or create an unwanted WAL.
+// [DB.Conn] and a connection's first [Conn.BeginRead] therefore return this error.
 var ErrMoved = errors.New("the database file or its WAL was moved, deleted or replaced")
 
 // Options configures [Open].
@@ -92,8 +92,8 @@ func Open(ctx context.Context, path string, o Options) (_ *DB, err error) {
 	if err != nil {
 		return nil, db.refuseSQLite(err)
 	}
-	// The connection is needed only during Open. It keeps the WAL from being deleted until openWAL has taken
-	// the DB's own locks.
+	// This connection is needed only during Open. Its locks keep other processes from deleting the WAL. Before
+	// it closes, openWAL takes equivalent locks that last until the DB is closed.
 	defer func() { err = errors.Join(err, c.Close()) }()
 	if err := db.openSQLite(c, o.Convert); err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// The WAL survives when another process closes the database while a DB is open. Closing the DB neither
-// checkpoints nor deletes the WAL.
+// While lsnode has a database open, another process that closes its connection leaves the WAL in place. When
+// lsnode closes the database, it neither checkpoints nor deletes the WAL.
 func TestCloseKeepsWAL(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -199,7 +199,8 @@ func TestNoConnectionIsNeeded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shell(t, path, "insert into t values(1,'one')") // would delete the WAL on exit if the DB were not open
+	// The sqlite3 shell normally deletes the WAL when it exits. Here the locks that db holds must prevent that.
+	shell(t, path, "insert into t values(1,'one')")
 	h, ok := db.Index().Header()
 	if !ok || h.MaxFrame == 0 {
 		t.Errorf("header %+v %v: the other process reset the WAL when it closed", h, ok)

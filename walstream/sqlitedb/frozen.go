@@ -98,8 +98,8 @@ func (f *Frozen) WAL() bool { return f.lock != nil }
 // PageSize returns the page size in bytes.
 func (f *Frozen) PageSize() uint32 { return f.db.pageSize }
 
-// Modified returns the later of two modification times: that of the main file when it was frozen, and that
-// of the WAL if it is not empty.
+// Modified returns when the database was last written: the modification time of the main file, or that of a
+// nonempty WAL if it is later. The main file's time is the one read when [Freeze] took the write lock.
 func (f *Frozen) Modified() time.Time {
 	at := f.stat.ModTime()
 	if f.WAL() {
@@ -174,8 +174,9 @@ func (f *Frozen) Mark() (byte, error) {
 	return sqlitefile.Mark(page1), nil
 }
 
-// SetMark durably sets the write version (byte 18 of page 1) in the main file. In WAL mode it first commits
-// the change to the WAL, which releases the write lock.
+// SetMark durably sets the write version (byte 18 of page 1), which determines whether SQLite treats the
+// database as read-only. In WAL mode, it commits the change to the WAL before it updates the main file. That
+// commit releases the write lock that f holds, so f no longer blocks writers.
 func (f *Frozen) SetMark(ctx context.Context, mark byte) error {
 	if f.WAL() {
 		if err := f.commitMark(ctx, mark); err != nil {

@@ -20,9 +20,11 @@ import (
 // about to overwrite it.
 var ErrEmptied = errors.New("the database file was emptied")
 
-// Check returns an error if SQLite clients cannot continue with the open files: [ErrEmptied],
-// [sqlitefile.ErrWALDiffers] or [sqlitefile.ErrRevoked]. It also returns any error from reading the WAL. It
-// takes no lock.
+// Check reports damage that makes the open database unusable for SQLite clients. It takes no lock. Apart from
+// errors in reading the WAL, it returns:
+//   - [ErrEmptied] if the database file was truncated to less than a page.
+//   - [sqlitefile.ErrWALDiffers] if the WAL does not match the wal-index.
+//   - [sqlitefile.ErrRevoked] if the wal-index was disabled on purpose, to lock clients out.
 func (db *DB) Check() error {
 	if db.Emptied() {
 		return ErrEmptied
@@ -122,7 +124,8 @@ func (db *DB) openIndex() (err error) {
 // AtPath reports whether the path still leads to the locked database file.
 func (l *Lockout) AtPath() bool { return l.files.AtPath() }
 
-// Effective reports whether the lockout applies to a client that opens the path now.
+// Effective reports whether l would block a writer that opens the database now. It returns false if the locked
+// database file or its -shm file is no longer at its path.
 func (l *Lockout) Effective() bool {
 	same, err := sameFile(l.files.shmPath(), l.files.shm)
 	return same && err == nil && l.AtPath()
@@ -139,10 +142,9 @@ func (l *Lockout) Header() (sqlitefile.DBHeader, error) {
 	return sqlitefile.ParseDBHeader(b[:n])
 }
 
-// Mark durably sets the read-only flag in the header of the database file, bypassing the WAL. It also converts
-// a file in another journal mode to WAL mode, which SQLite cannot do once the file is read-only. The error
-// wraps [sqlitefile.ErrNotDatabase] if the file has no valid header, or if it needs conversion and page 1 is
-// incomplete.
+// Mark durably sets the read-only flag in the header of the database file, bypassing the WAL. If the file is
+// not in WAL mode yet, Mark converts it too, because SQLite cannot change the journal mode of a read-only file.
+// The error wraps [sqlitefile.ErrNotDatabase] if the file is not recognizable as a database.
 func (l *Lockout) Mark() error {
 	h, err := l.Header()
 	if err == nil && h.ReadVersion < sqlitefile.MarkWAL {
@@ -176,14 +178,16 @@ func (l *Lockout) convertMarked(pageSize uint32) error {
 // the index from the WAL; existing connections stay locked out.
 func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shmPath(), l.files.shm) }
 
-// Close releases all locks and closes the files. No SQLite connection of a [DB] may be open on them.
+// Close releases all locks and closes the files. The caller must first close its own SQLite connections to the
+// database, because closing the files would drop their POSIX locks.
 func (l *Lockout) Close() error { return l.files.Close() }
 
-// CheckIndex checks that the WAL matches the wal-index, like [sqlitefile.CheckWAL], for a database that no [DB]
-// has open. Set the shared argument if the application uses the database in this process; see [Options.Shared].
+// CheckIndex checks that a database's WAL matches its wal-index, like [sqlitefile.CheckWAL]. Use it for a
+// database that no [DB] has open. The boolean argument has the meaning of [Options.Shared].
 //
-// CheckIndex returns nil if no process uses the wal-index, because SQLite then rebuilds the index. It ignores
-// errors from opening the files and leaves them for [Open] to report. A missing WAL is treated as an empty one.
+// If no process has the wal-index in use, the check is skipped, because SQLite will rebuild the index anyway.
+// It is also skipped if the files cannot be opened, which [Open] reports later. A missing WAL counts as an
+// empty one.
 func CheckIndex(path string, shared bool) error {
 	db := &DB{path: path, shared: shared}
 	defer db.Close() // nothing is written, so a close error does not matter

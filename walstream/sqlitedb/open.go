@@ -114,8 +114,8 @@ func (db *DB) openSQLite(c *Conn, convert bool) error {
 // openWAL opens the -wal and -shm files, which exist as long as the connection c is open. It also takes the
 // locks that prevent other connections from deleting those files or reinitializing the -shm file.
 func (db *DB) openWAL(c *Conn) (err error) {
-	// The connection c holds a shared lock on this range, so no process can hold an exclusive lock, and TryLock
-	// should succeed.
+	// Take SQLite's SHARED lock on the database file. This should succeed: our open SQLite connection already
+	// holds a SHARED lock, so no other process can hold an exclusive one.
 	ok, err := sqlitefile.TryLock(db.main, sharedFirst, sharedSize, false)
 	if err != nil || !ok {
 		return db.refuse(Exclusive, err)

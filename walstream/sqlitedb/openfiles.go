@@ -56,8 +56,8 @@ func (db *DB) closeFile(f *os.File) error {
 	err := sqlitefile.Unlock(f, 0, 0) // length 0 means the whole file
 	st, statErr := f.Stat()
 	if statErr != nil {
-		// Without its inode number, f cannot be kept for reuse. Do not close it, because closing any descriptor
-		// of the file would drop the application's POSIX locks.
+		// Descriptors are stored for reuse under their file's inode number, which is unknown here. Leave f open
+		// anyway, because closing it would drop the application's POSIX locks on the file.
 		return errors.Join(err, statErr)
 	}
 	retained.Lock()

@@ -10,8 +10,9 @@ import (
 	_ "github.com/mattn/go-sqlite3"
 )
 
-// With Options.Shared, an application's reader in this process keeps its read lock when the DB is closed,
-// so it still blocks another process's checkpoint.
+// Options.Shared protects the locks of an application that runs in the same process as lsnode. The application
+// starts a read transaction, and lsnode then closes the database. With the option set, the reader must keep its
+// lock and block another process's checkpoint.
 func TestSharedKeepsTheApplicationsLocks(t *testing.T) {
 	for _, shared := range []bool{true, false} {
 		path := filepath.Join(t.TempDir(), "app.db")

@@ -10,10 +10,10 @@ import (
 // has finished replacing them.
 const PlacedFor = time.Second
 
-// Placing detects when another process has finished replacing a database's files. A replacement can take
-// several steps and some time, for example when a large backup is copied back together with its WAL. Until
-// then the files are inconsistent, and opening them would create an empty WAL and wal-index that the next
-// step does not expect.
+// A Placing watches a database's files while another process replaces them, and detects when that process has
+// finished. For example, an operator may copy back a large backup and then its WAL. Opening the database
+// between the two copies would create an empty WAL and wal-index, which would conflict with the WAL that is
+// still to come.
 type Placing struct {
 	files             []string
 	timeout           time.Duration
@@ -29,8 +29,9 @@ func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
 }
 
-// Ended polls the files and reports whether they have been unchanged for [PlacedFor] or the timeout has
-// expired.
+// Ended reports whether to stop waiting for another process to finish replacing the database's files. It
+// returns true once the files have stayed unchanged for the duration [PlacedFor]. It also returns true once the
+// timeout passed to [NewPlacing] has expired.
 func (p *Placing) Ended() bool {
 	now := time.Now()
 	if is := statFiles(p.files); is != p.last {
@@ -59,12 +60,11 @@ func statFiles(files []string) (now [2]fileVersion) {
 	return now
 }
 
-// Still reports whether none of the files has changed within the last [PlacedFor]. Empty and missing files
-// count as unchanged.
+// Still checks for recent writes. It returns true if none of the files has changed within the duration
+// [PlacedFor]. Empty and missing files count as unchanged.
 func Still(files ...string) bool {
 	for _, path := range files {
-		// For an empty or missing file, statFiles returns a zero change time. That time lies in 1970, so the
-		// file counts as not recently changed.
+		// An empty or missing file gets a change time of zero, so it never counts as recently written.
 		changed := statFiles([]string{path})[0].changed
 		if since := time.Since(time.Unix(changed.Unix())); since >= 0 && since < PlacedFor {
 			return false

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Rowless reports a database as having no application data if its only rows are in migration tables or belong
-// to an empty FTS5 or R*Tree index. It works even if lsnode's SQLite build lacks the index's module.
+// Rowless reports that a database has no application data if its only rows are bookkeeping. That covers
+// migration tables and the internal rows that even an empty FTS5 or R*Tree index has. It works even if lsnode's
+// SQLite build lacks the index's module.
 func TestRowless(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

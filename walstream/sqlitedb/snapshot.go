@@ -14,14 +14,15 @@ import (
 // chunkBytes is the maximum size of one read that [Snapshot.Pages] makes from the database file.
 const chunkBytes = 1 << 20
 
-// Snapshot reads the pages of a database as of one commit, which a wal-index header identifies. It holds a read
-// transaction until Close, so that the content it reads is not overwritten. That transaction can keep the WAL
-// from restarting. A Snapshot is not safe for concurrent use.
+// Snapshot reads the pages of a database as of one commit. It is not safe for concurrent use. It holds a read
+// transaction until Close, so that the pages it needs are not overwritten.
 //
-// It locates a page as SQLite does: in the newest frame up to the header's MaxFrame, otherwise in the database
-// file, otherwise as zeros. If every frame was already checkpointed when the snapshot began, the WAL might
-// restart despite the transaction. The snapshot then reads all pages from the database file. That is safe
-// because the transaction keeps checkpoints from copying later commits into the file.
+// Normally the transaction keeps the WAL from restarting, and the snapshot locates a page as SQLite does. It
+// uses the page's newest WAL frame up to that commit, or else the database file, or else zeros.
+//
+// If the WAL was fully checkpointed when the snapshot began, SQLite may let the WAL restart. The snapshot then
+// reads all pages from the database file. That is safe because the transaction keeps checkpoints from copying
+// later commits into the file.
 type Snapshot struct {
 	db     *DB
 	conn   *Conn
@@ -66,15 +67,14 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
 // intended for reading a few pages.
 //
-// It needs no write lock because it starts its read transaction before it reads the wal-index header. The
-// transaction protects the pages of that header in one of two ways:
-//   - It holds one of the WAL read locks 1 to 4, which keeps the WAL from restarting.
-//   - It holds read lock 0, which SQLite uses when the WAL is fully checkpointed. That lock blocks checkpoints,
-//     so the database file cannot change. The WAL can still restart, but it discards only frames that are
-//     already in the file. New frames cannot be checkpointed, so they are not discarded.
+// It starts a read transaction first, and only then looks up the newest commit in the wal-index. No write lock
+// is needed, because the transaction also preserves the pages of commits made after it began:
+//   - Usually the transaction keeps the WAL from restarting, so no frame is lost.
+//   - If the WAL was fully checkpointed, the transaction blocks checkpoints instead. The WAL can then restart
+//     only while all of its frames are already in the database file, which cannot change.
 //
-// RecentSnapshot also reads the number of checkpointed frames. It retries if the header changes meanwhile, so
-// that both values belong together.
+// RecentSnapshot also checks whether that commit is already checkpointed. It retries if the wal-index header
+// changes during the check.
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {

@@ -130,8 +130,8 @@ func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		// Skip a read mark that does not limit the checkpoint. The exception is mark 1 if it is unused: it must
-		// be set, so that clients without write access to the -shm file can read.
+		// Skip a read mark that does not limit the checkpoint, but never leave mark 1 unset. Clients without
+		// write access to the -shm file cannot set a mark themselves, and need that one to read.
 		if mark >= safe && (used || i > 1) {
 			continue
 		}

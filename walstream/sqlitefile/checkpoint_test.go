@@ -50,7 +50,7 @@ type longReader struct {
 	cmd    *exec.Cmd
 	in     io.WriteCloser
 	out    *bufio.Reader
-	first  string // the result of its first query
+	first  string // result of the query that started the read transaction
 	copied bool   // the WAL was fully checkpointed when the transaction began
 	frame  uint32 // the last WAL frame when the transaction began
 }

@@ -7,11 +7,12 @@ import (
 	"fmt"
 )
 
-// Cover repairs checkpointed pages that another process has overwritten in the database file. It compares each
-// checkpointed page in the WAL with the file, and adds the WAL's version to the current transaction if they
-// differ. After the caller commits, the next checkpoint writes the correct content to the file. Without this
-// repair, the damage would become visible at the latest when the WAL restarts. Cover returns the number of
-// pages added.
+// Cover repairs pages that another process has overwritten in the database file, if the WAL still has them. It
+// compares each checkpointed page in the WAL with the file. If they differ, it writes the WAL's copy of the
+// page again, as part of the Writer's open transaction. After the caller commits, the next checkpoint corrects
+// the file. Cover returns the number of pages written.
+//
+// The repair must happen before the WAL restarts, because a restart discards the intact copies.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {
@@ -26,7 +27,8 @@ func (w *Writer) Cover() (pages int, err error) {
 		}
 		seen[no] = true
 		if frame > copied {
-			continue // not checkpointed yet
+			// This frame is not checkpointed yet, so a later checkpoint will write the page to the file anyway.
+			continue
 		}
 		// Compare the frame with the page in the database file.
 		if _, err := w.f.Wal.ReadAt(buf, FrameOffset(frame, size)+FrameHeaderSize); err != nil {

@@ -125,8 +125,9 @@ func WriteMark(w io.WriterAt, mark byte) error {
 	return err
 }
 
-// Normalise makes page 1 writable in place, by setting its write version (byte 18) to [MarkWAL]. Page 1 is
-// hashed, logged and replicated in this form, so that a read-only replica and its primary have the same page.
+// Normalise clears the read-only flag in a copy of page 1, by setting the write version (byte 18) to the value
+// of an ordinary WAL database. Page 1 is hashed, logged and replicated in this form, so that a read-only
+// replica and its primary have the same page.
 func Normalise(page1 []byte) { SetMark(page1, MarkWAL) }
 
 // LockBytePage returns the number of the page that contains SQLite's lock bytes, at offset 1 GiB. That page

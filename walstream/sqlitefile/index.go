@@ -245,8 +245,8 @@ func (x *Index) Header() (h IndexHeader, ok bool) {
 // MaxFrame when all of them have.
 func (x *Index) Backfill() uint32 { return x.word(wordBackfill) }
 
-// Attempted returns the last frame that may have been copied into the database file. A checkpoint records
-// this value before it starts copying.
+// Attempted returns the highest WAL frame that a checkpoint has set out to copy into the database file. The
+// checkpoint may still be running or may have been interrupted, so the frame is not necessarily in the file.
 func (x *Index) Attempted() uint32 { return max(x.word(wordAttempted), x.Backfill()) }
 
 // ReadMark returns read mark i (0 to 4): the last WAL frame that readers holding read lock i are known to

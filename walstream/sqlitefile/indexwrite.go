@@ -41,13 +41,12 @@ func (x *Index) publish(h IndexHeader) (err error) {
 	return nil
 }
 
-// restart publishes the wal-index header of a restarted WAL. It also resets the read marks and the number of
-// checkpointed frames.
+// restart updates the wal-index for a WAL that starts over at its first frame. It publishes the new header, and
+// resets the read marks and the count of checkpointed frames.
 //
-// It resets that number before it publishes the header. If the process dies between the two steps, the old
-// frames are merely checkpointed again. SQLite uses the opposite order. If SQLite dies between the steps, the
-// first frames of the new WAL wrongly count as checkpointed, so readers ignore them. fixBackfill repairs that
-// state.
+// The count is reset before the header is published. A crash between the two steps then only causes the old
+// frames to be checkpointed again. SQLite itself uses the opposite order, in which a crash leaves the old count
+// in place. Readers would then ignore the first frames of the new WAL; see fixBackfill for the repair.
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)

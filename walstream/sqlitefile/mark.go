@@ -45,9 +45,10 @@ func FileMark(f Files) (byte, error) {
 // MarkFile sets the write version (byte 18 of page 1) in the database file itself, and syncs the file. The
 // caller holds the checkpoint lock.
 //
-// MarkFile bypasses the WAL, so open connections do not notice the write. It must therefore not change what
-// they see: either a newer page 1 in the WAL hides the one in the file, or the latest commit already has this
-// write version.
+// Open connections do not notice the write, because it bypasses the WAL. The caller must therefore ensure one
+// of the following:
+//   - The WAL has a newer page 1, which connections read instead of the file's.
+//   - The latest commit already has this write version.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -66,13 +67,11 @@ func MarkFile(f Files, mark byte) error {
 }
 
 // Stray reports whether the WAL is left over from another database file, as when a file was copied over a
-// read-only replica. It returns true if all of these hold:
+// read-only replica. The sign is that the newest page 1 in the WAL has the read-only flag, but page 1 in the
+// database file does not.
 //
-//   - The newest page 1 in the WAL has the read-only flag (a write version above [MarkWAL]), so the WAL comes
-//     from a read-only database.
-//   - Page 1 in the database file lacks that flag.
-//   - Page 1 in the file matches no version of page 1 in the WAL, even if the flag is ignored. The file is
-//     therefore not just waiting for a checkpoint to set the flag.
+// The flag also differs if it was set recently and is not checkpointed yet. To rule that out, Stray compares
+// the rest of the page. It returns false if the file's page 1 matches any copy of page 1 in the WAL.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {

@@ -53,10 +53,10 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Fill in the salts and checksums that SQLite omitted, in an order that survives a crash. Publish the
-	// wal-index header with the new checksum first, and then rewrite the frame headers from last to first. If
-	// the process dies midway, the earliest frame still lacks its salts, so the next call starts again from
-	// that frame.
+	// Fill in the salts and checksums that SQLite omitted. A later call detects unfinished work by finding a
+	// frame without salts, so the earliest such frame must be repaired last in case the process dies midway.
+	// Therefore publish the new checksum in the wal-index first, and then rewrite the frame headers from last
+	// to first.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {
@@ -76,7 +76,8 @@ func (w *Writer) reseal() (bool, error) {
 	return true, w.SyncWAL()
 }
 
-// firstUnsealed returns the first frame without salts, or 0 if there is none.
+// firstUnsealed returns the first committed WAL frame whose header lacks its salts and checksum, or 0 if there
+// is none. SQLite up to 3.49 can write such frames after a partial rollback.
 func (w *Writer) firstUnsealed() (uint32, error) {
 	for frame := uint32(1); frame <= w.hdr.MaxFrame; frame++ {
 		f, err := w.readFrame(frame, nil)

@@ -79,9 +79,9 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Writer.Acquire repairs the WAL only if the checksum of the last frame is missing or wrong. If an
-		// ordinary commit follows the frames without checksums, Acquire sees no problem, so the test must call
-		// Reseal itself.
+		// Writer.Acquire checks only the last WAL frame. If the test has committed another transaction, that
+		// frame has a valid checksum, so Acquire misses the earlier frames that lack one. Repair those frames
+		// explicitly.
 		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)

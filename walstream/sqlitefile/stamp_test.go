@@ -9,9 +9,10 @@ import (
 	"testing"
 )
 
-// A checkpoint does not hide another process's write to the database file. writeStamped saves the file's change
-// time and size after each of the checkpoint's own writes, but stops doing so once another process has written.
-// The saved values then differ from the file's, which reveals that write.
+// Another process's write to the database file stays detectable even if a checkpoint writes to the file
+// afterwards. lsnode detects such writes by comparing the file's change time and size with saved values. A
+// checkpoint normally updates the saved values after each of its own writes. It must leave them alone if
+// another process wrote first.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))

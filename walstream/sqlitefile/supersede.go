@@ -28,8 +28,9 @@ func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		// The cookie advances by at least this amount, which is more than the number of schema changes that a
-		// failover can plausibly discard.
+		// far is the minimum amount added to the schema cookie, SQLite's counter of schema changes. A
+		// connection may have cached a schema that a failover discarded, and would keep using it if the cookie
+		// reached the same value again. A jump this large skips any such value in practice.
 		const far = 1 << 20
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)

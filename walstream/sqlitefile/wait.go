@@ -68,8 +68,8 @@ func Lock(ctx context.Context, shm *os.File, off, n int64, exclusive bool) error
 	return nil
 }
 
-// waitLock blocks in the kernel until the lock is granted, or until a signal arrives after ctx is done.
-// Other signals restart the wait.
+// waitLock blocks in the kernel until the lock is granted. To cancel the wait, the caller must cancel ctx and
+// then send a signal to the waiting thread. If a signal arrives while ctx is not done, the wait resumes.
 func waitLock(ctx context.Context, shm *os.File, lk unix.Flock_t) error {
 	for {
 		err := fcntl(shm, unix.F_OFD_SETLKW, lk)

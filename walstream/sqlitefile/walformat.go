@@ -162,8 +162,7 @@ func be32pair(b []byte) [2]uint32 {
 	return [2]uint32{binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])}
 }
 
-// hostFromBE converts between a big-endian value loaded as a native word and its numeric value. It is its
-// own inverse.
+// hostFromBE converts v from big-endian to the host's byte order, like ntohl in C. It is its own inverse.
 func hostFromBE(v uint32) uint32 {
 	if NativeBigEndian() {
 		return v

@@ -78,12 +78,13 @@ type Writer struct {
 	hdr IndexHeader
 
 	// State of the transaction in progress.
-	buf        []byte   // frames not yet written; the last has no checksum yet
-	pages      []uint32 // page numbers of the frames in buf
-	written    uint32   // number of the last frame written to the -wal file and added to the wal-index
-	cksum      Cksum    // checksum of the last frame whose checksum has been computed
-	dirty      bool     // part of the transaction may already be in the -wal file or the wal-index
-	committing bool     // Commit has begun, so the commit frame may be in the -wal file
+	buf     []byte   // frames not yet written; the last has no checksum yet
+	pages   []uint32 // page numbers of the frames in buf
+	written uint32   // number of the last frame written to the -wal file and added to the wal-index
+	// cksum is the WAL's running checksum so far. The next frame's checksum is computed from it.
+	cksum      Cksum
+	dirty      bool // part of the transaction may already be in the -wal file or the wal-index
+	committing bool // Commit has begun, so the commit frame may be in the -wal file
 }
 
 // NewWriter returns a writer that does not hold the write lock yet.
@@ -153,10 +154,10 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealTail fills in the frame checksums that SQLite up to 3.49 can omit from the WAL, and returns the updated
-// wal-index header. It is called if the last frame's checksum is missing or differs from the wal-index. The
-// checksums differ if an earlier attempt to fill them in was interrupted. If no frame lacks a checksum, the
-// mismatch has another cause, and resealTail returns [ErrWALDiffers].
+// resealTail repairs a WAL whose last frame has a missing or unexpected checksum, and returns the updated
+// wal-index header. SQLite up to 3.49 can commit frames without checksums, and resealTail fills them in. It
+// also completes an earlier repair that was interrupted. It returns [ErrWALDiffers] if no frame lacks a
+// checksum.
 func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()
@@ -196,7 +197,9 @@ func (w *Writer) PageCount() (uint32, error) {
 	if w.hdr.PageCount != 0 {
 		return w.hdr.PageCount, nil
 	}
-	st, err := w.f.Main.Stat() // the index has never seen a frame, so use the file's size
+	// The wal-index has no page count before the WAL's first commit. Compute the count from the size of the
+	// database file.
+	st, err := w.f.Main.Stat()
 	if err != nil {
 		return 0, fmt.Errorf("read size of database: %w", err)
 	}

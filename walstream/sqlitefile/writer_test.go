@@ -350,8 +350,8 @@ func TestWriterTornRestart(t *testing.T) {
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	// marks is the number of distinct values that successive commits write to byte 18 of the database header.
-	// The value that the reader gets thus reveals the commit's number, modulo marks.
+	// Each commit in this test stores its own number, modulo marks, in the header byte that CurrentMark
+	// returns. The result of CurrentMark thus reveals which commit it read.
 	const marks = 200
 	// other is stored at byte 18 of page 2 and never in page 1. A reader that gets this value has read the
 	// wrong page.
@@ -385,7 +385,9 @@ func TestCurrentMark(t *testing.T) {
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		if n/10%2 == 1 { // put page 2 in frames that held page 1 before the last WAL restart
+		// After every other WAL restart, write page 2 as well. Frames that held page 1 then hold page 2, which
+		// exposes a reader that uses a frame number from before the restart.
+		if n/10%2 == 1 {
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)
 			}

@@ -135,7 +135,8 @@ func (o *externalConn) fits(record int) bool {
 // close makes a brief attempt to send the queued messages, closes the connection and waits for the
 // goroutines to exit.
 func (o *externalConn) close() {
-	// Queued messages wait for the first connection attempt, so cancel that attempt if it takes too long.
+	// Closing the queue waits for its messages to be sent, and sending waits for the first connection attempt
+	// to end. Cancel that attempt after a timeout, so that an unreachable server cannot hold up the close.
 	late := time.AfterFunc(flushTimeout, o.stop)
 	defer late.Stop()
 	o.queue.close()
@@ -280,7 +281,8 @@ func (o *externalConn) probeDenied(nc *nats.Conn) {
 		message := o.cfg.Sealer.seal(nil, db, probe.Post, encodeNotice(nil, Standing, probe))
 		before := nc.LastError()
 		if nc.Publish(subj, message) != nil || nc.FlushTimeout(externalTimeout) != nil || nc.LastError() != before {
-			return // still denied, or the probe failed
+			// The server still denies publishing on this subject, or the test message could not be sent.
+			return
 		}
 		o.mu.Lock()
 		delete(o.denied, subj)

@@ -29,8 +29,9 @@ const (
 // Message is one message that the primary sends to its followers over NATS.
 type Message struct {
 	Kind MessageKind
-	// Header describes the transaction, or only the sender's position if Kind is Standing. Header.Place, the
-	// transaction's location in the primary's WAL, is set only if Kind is Whole.
+	// Header describes the transaction that the message carries or announces. In a message without a
+	// transaction, it gives only the database and the sender's position. Header.Place, the location in the
+	// primary's WAL, is set only if the message carries the complete transaction.
 	Header walstream.Header
 	// Record is the encoded transaction, whose CRC has been verified. It is nil unless the message carries a
 	// complete transaction (Kind is Whole). The receiver may retain it.

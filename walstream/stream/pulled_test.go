@@ -119,7 +119,9 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 		}
 		select {
 		case connected <- struct{}{}:
-		default: // do not block: the channel already holds a "connected" signal for every batch
+		// Do not block. The channel is full, so the publishing goroutine already has all the signals that it
+		// will wait for.
+		default:
 		}
 	}
 	m := &wiretest.Meter{Limit: func() int64 { return 5_000 + breakAt.Int64N(500_000) }}

@@ -158,7 +158,9 @@ func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 		err = nc.FlushTimeout(s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
-		err = denied // If the server denies the subscription, its error arrives before the flush completes.
+		// The NATS client reports a denied subscription only through LastError. The server has sent any denial
+		// by the time it answers FlushTimeout's ping.
+		err = denied
 	}
 	return sub, err
 }

@@ -180,8 +180,9 @@ type txnWriter struct {
 	seq     walstream.Sequence
 	start   format.Location // location of the first record; zero until it is written
 	written uint64          // number of records written so far
-	// countBefore is the log's count of appended frames (write.count) just before the transaction's first
-	// record was written. The finish method uses it to detect whether other frames have been appended since.
+	// countBefore is the number of entries that had been appended to the log since Open when this transaction
+	// started writing. If the transaction fails, the count shows whether other entries have been appended
+	// meanwhile. If so, its records cannot be truncated away.
 	countBefore uint64
 	done        bool // set once the add method has accepted the transaction's final record
 	post        walstream.Position

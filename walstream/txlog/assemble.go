@@ -41,9 +41,9 @@ type assembler struct {
 	recordBuf []byte // buffer for one record of a large transaction
 }
 
-// next returns the database's next complete transaction or base record (a record that restarts the database's
-// log; see [Log.Base]). It skips transactions that [Log.Void] has discarded, and returns io.EOF at the end of
-// the scan.
+// next returns the database's next complete transaction, or io.EOF at the end of the scan. It skips
+// transactions that were discarded when the log was rewound. It also returns the records that [Log.Base] writes
+// to set a new starting position for the database.
 func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {

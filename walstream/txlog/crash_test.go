@@ -26,8 +26,8 @@ type history struct {
 	states []dbState
 }
 
-// dbState is one possible state of a database's log: a starting position (begin) and the transactions after it
-// (txns). Transactions up to the position in maxBase may be missing because they were trimmed.
+// dbState is one state in which the test may find a database's log after a crash. It consists of a starting
+// position, the transactions after it, and a position up to which transactions may have been trimmed away.
 type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
@@ -207,7 +207,8 @@ func (c *crasher) appendAborted(t *testing.T, name string) {
 func (c *crasher) void(t *testing.T, name string) {
 	h := c.dbs[name]
 	p := h.current()
-	var on []walstream.Position // positions that the log still contains
+	// Collect the positions to which this database's log can be rewound, leaving out those that were trimmed.
+	var on []walstream.Position
 	if p.maxBase.Compare(p.begin) <= 0 {
 		on = append(on, p.begin)
 	}
@@ -232,9 +233,9 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// h.states lists the states in which recovery may find a database. Allow the trimmed transactions to be
-	// missing from all of them. This is more lenient than necessary: Trim syncs before it deletes, so only the
-	// latest state can lack these transactions.
+	// The test keeps a list of the states in which each database may be found after a crash. Let every state in
+	// the list lack the trimmed transactions. This is more lenient than necessary: Trim syncs the log before it
+	// deletes anything, and that sync rules out the older states.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -254,9 +255,9 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates is called after a sync. Recovery must now find each database in its latest state, so the
-// older states are no longer accepted. If the simulated crash came first, the sync did not reach the crashed
-// disk, and forgetOldStates does nothing.
+// forgetOldStates is called after a sync, and makes the test expect each database's latest state after the next
+// crash. It does nothing if the simulated crash has already happened. Recovery uses a copy of the disk taken at
+// the crash, which later syncs do not affect.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

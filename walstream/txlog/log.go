@@ -34,7 +34,8 @@ type Log struct {
 		// buf is a reused buffer that combines two entries into one write: a marker of how far the log is
 		// durable, and the entry being appended.
 		buf []byte
-		// mark is the location that was last recorded in the log itself as durable, for use by crash recovery.
+		// mark is the value of the last durability marker written. Such a marker is a log entry that tells
+		// crash recovery how far the log had been synced.
 		mark format.Location
 		// count is the number of entries appended since Open, excluding the markers of how far the log is
 		// durable.
@@ -58,7 +59,9 @@ type Log struct {
 		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
-		round   *syncBatch             // the next fsync; nil until a caller requests it
+		// round is the next fsync, which callers of Sync share and wait for. It is nil until a caller requests
+		// that fsync.
+		round *syncBatch
 	}
 	wakeSyncer chan struct{} // wakes syncLoop
 	stop       context.CancelFunc
@@ -217,8 +220,8 @@ func (l *Log) Notify(db string) <-chan struct{} {
 	return ch
 }
 
-// changedLocked is called after an append has changed the log of db. It marks db as unsynced, adds db to the
-// databases that the current segment's index will list, and wakes the callers of Notify.
+// changedLocked is called after an append has changed the log of db. It notes that db has unsynced data and
+// that the current segment's footer needs an entry for db. It also wakes the callers of Notify.
 func (l *Log) changedLocked(db string) {
 	l.tailLocked().touched[db] = struct{}{}
 	l.mu.dirty[db] = struct{}{}

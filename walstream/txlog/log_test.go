@@ -194,8 +194,9 @@ func follow(l *Log, name string, n int) error {
 	return nil
 }
 
-// A database's log can be rewound with Log.Void while it is being read. A reader that has passed the new end
-// gets ErrNotOnLine. A reader that has not continues with the newly appended transactions.
+// A database's log can be rewound with Log.Void while it is being read. If a reader has already seen a
+// discarded transaction, it gets ErrNotOnLine. Otherwise it continues with the transactions appended after the
+// rewind.
 func TestVoidUnderReaders(t *testing.T) {
 	rnd := newRand(t, 1)
 	l := openLog(t, t.TempDir(), Options{SegmentSize: 3 << 10})

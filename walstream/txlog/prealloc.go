@@ -18,8 +18,8 @@ const (
 // new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
 // preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	// small enables preallocation. It is set after an fsync that covered fewer than smallSyncLimit bytes of a
-	// single segment.
+	// small enables preallocation. It is true if the last fsync had little data to write. That suggests a
+	// workload of small, individually synced appends, which is where preallocation pays off.
 	small atomic.Bool
 	zeros []byte
 }
@@ -30,10 +30,11 @@ func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }
 
-// extend preallocates more space in the segment s, whose records stop at the offset given by end. It writes
-// preallocSize zeros there if preallocation is enabled and the records have used up the previous zeros. If the
-// write fails, for example on a full disk, extend truncates the new zeros. It returns an error only if that
-// truncation fails.
+// extend preallocates space in the segment s by writing zeros at the given offset, where its records stop. It
+// does nothing if preallocation is disabled or the records still fit in the space preallocated earlier.
+//
+// A failed write, for example on a full disk, is not an error: extend truncates the file back to that offset.
+// It returns an error only if the truncation fails.
 func (r *preallocator) extend(s *segment, end int64) error {
 	if end <= s.preallocEnd || !r.small.Load() {
 		return nil

@@ -13,14 +13,20 @@ import (
 )
 
 // Since iterates over the transactions of db after the given position. It stops where the log ended when the
-// loop started. If [Log.Void] discards transactions that the loop has not reached yet, the loop continues with
-// any that have replaced them.
+// loop started.
 //
-// The caller may retain a transaction that is stored as a single record. The pages of a larger transaction are
-// read on demand, and are readable only until the loop advances.
+// The pages of a large transaction, one that takes several log records, are read on demand and only until the
+// loop advances. The caller may retain smaller transactions.
 //
-// The loop ends at the first error: [ErrTruncated], [ErrNotOnLine], a [CorruptError] with the file and offset,
-// or [ErrClosed]. ErrNotOnLine also occurs if Void discards the transaction that was yielded last.
+// [Log.Void] may rewind the log during the loop. If it discards only transactions that the loop has not
+// reached, the loop continues with any replacements. If it discards the transaction yielded last, the loop
+// fails with [ErrNotOnLine].
+//
+// The loop ends at the first error, such as:
+//   - [ErrTruncated]: the position is older than the log.
+//   - [ErrNotOnLine]: the position is not in the database's history.
+//   - [CorruptError]: a log file is damaged.
+//   - [ErrClosed]: the log is closed.
 func (l *Log) Since(db string, after walstream.Position) iter.Seq2[*walstream.Txn, error] {
 	return func(yield func(*walstream.Txn, error) bool) {
 		l.walk(db, after, false, func(e *storedTxn, segs []*segment, err error) bool {
@@ -87,9 +93,8 @@ func (l *Log) At(db string, txid walstream.TXID) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.TXID <= txid })
 }
 
-// Floor returns the last position in the log of db that is at or before limit, comparing epochs first and
-// then TXIDs. Unlike [Log.At], it never returns a position from an epoch after limit's. It returns false if
-// the log does not reach back that far or cannot be read.
+// Floor returns the last position in the log of db that is at or before limit. Positions are compared by epoch
+// first, and then by TXID. Floor returns false if the log does not reach back that far or cannot be read.
 func (l *Log) Floor(db string, limit walstream.Position) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.Compare(limit) <= 0 })
 }

@@ -291,7 +291,9 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		// This record continues a transaction that may have begun in a segment that Trim has deleted.
+		// This record is in the oldest segment, so its transaction may have begun in a segment that has since
+		// been deleted. Keep following the transaction: it cannot be read, but its last record gives the
+		// database's position.
 		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
 		delete(r.partial, name)

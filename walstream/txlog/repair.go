@@ -57,9 +57,11 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// beyond is true if the log is known to have been durable past the damage, which rules out a crash as the
-	// cause. That holds for damage at the start of the oldest file, because Trim syncs a segment before
-	// deleting its predecessor. The exception is segment 1, which never had a predecessor.
+	// beyond is true if the damaged part of the log is known to have been synced. The damage is then real
+	// corruption, and not a write that a crash cut short.
+	//
+	// The start of the oldest file is known to be synced, unless that file is the very first segment. Older
+	// segments have been deleted, and the log is always synced before such a deletion.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {

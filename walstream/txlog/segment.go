@@ -16,27 +16,32 @@ import (
 
 // segment is one file of the log.
 type segment struct {
-	no    uint64
-	file  file
-	head  format.Head
-	begin int64        // offset of the first frame after the header and the list of starting positions (roster)
+	no   uint64
+	file file
+	head format.Head
+	// begin is the offset at which the segment's log entries start. Before it come the file header and a list
+	// of each database's position.
+	begin int64
 	refs  atomic.Int32 // reference count, held by the log and its readers; the file is closed at 0
 
 	// end is the offset at which the records end. It is guarded by Log.mu. Bytes before it never change, except
 	// when an incomplete transaction, which no reader has seen, is rolled back.
 	end int64
 
-	// preallocEnd is the offset at which the preallocated zeros stop. The zeros follow the records, so there
-	// are none unless preallocEnd is greater than segment.end. It is guarded by Log.write.
+	// preallocEnd is the offset up to which the file has been preallocated with zeros. New records overwrite
+	// the zeros, and may extend past this offset. It is guarded by Log.write.
 	preallocEnd int64
 
 	// sealed and nameDurable are guarded by Log.files.
 	sealed      bool // the segment is full and synced, and has a footer unless writing it failed
 	nameDurable bool // the directory entry has been synced
 
-	// The following three fields are guarded by Log.mu. touched is the set of databases whose log changed in
-	// this segment. footer is the segment's encoded index, held from the creation of the next segment until it
-	// is written to the file. footerSize is then set to the footer's size in bytes.
+	// touched is the set of databases whose log changed in this segment.
+	//
+	// footer is the encoded index of a full segment, while it waits to be appended to the file. footerSize is
+	// the size of that index once it is in the file.
+	//
+	// All three fields are guarded by Log.mu.
 	touched    map[string]struct{}
 	footer     []byte
 	footerSize int64
@@ -181,8 +186,8 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	return b, nil
 }
 
-// prefix returns the first n bytes of f, which must be the frame that s.next returned last. Reading may
-// overwrite the buffer that f.head refers to, so prefix also updates f.head.
+// prefix returns the first n bytes of f, which must be the frame that the scanner returned last. The frame
+// points into the scanner's buffer, which this read may refill, so prefix updates f to keep it valid.
 func (s *scanner) prefix(f *frame, n int) ([]byte, error) {
 	after := s.at
 	s.at = f.at

@@ -129,12 +129,11 @@ func (l *Log) markDurableLocked() {
 	}
 }
 
-// syncFiles syncs each full segment that is not finished yet, in order, and appends its index (footer). If tail
-// is set, it then syncs the newest segment. The caller holds l.files.
+// syncFiles finishes the segments that have become full, oldest first: it syncs each one and appends its
+// footer. If tail is set, it then syncs the newest segment. The caller holds l.files.
 //
-// If the newest segment's directory entry is not durable yet, syncFiles syncs the directory first. Otherwise a
-// crash could keep a segment with a footer but lose an earlier file. Recovery would report that as corruption,
-// because it takes a footer as proof that all earlier data was durable.
+// Crash recovery takes a footer as proof that all earlier segments were durable, and reports a missing segment
+// file as corruption. So if any segment file is new, syncFiles syncs the directory before it writes a footer.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {

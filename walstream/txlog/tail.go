@@ -9,8 +9,10 @@ import (
 // Tail syncs appended transactions and reports which databases have new durable data. It is not safe for
 // concurrent use.
 type Tail struct {
-	log      *Log
-	advanced map[string]struct{} // databases for the Next method to report; filled after each fsync; guarded by log.mu
+	log *Log
+	// advanced holds the names of the changed databases that [Tail.Next] has yet to return. Names are added
+	// after each fsync. It is guarded by log.mu.
+	advanced map[string]struct{}
 }
 
 // Tail returns a new subscription that reports which databases have new durable data. The caller must close it.
@@ -29,12 +31,12 @@ func (t *Tail) Close() {
 	delete(t.log.mu.tails, t)
 }
 
-// Next returns the names of the databases with data that became durable since the previous call, or since the
-// Tail was created. The result can also name a database whose new data arrived during the last fsync and is not
-// durable yet.
+// Next waits until at least one database has new durable data, and returns the names of those databases. "New"
+// means since the previous call, or since the Tail was created. Next syncs the log itself if necessary. It
+// returns an error if ctx is done or [Log.Sync] fails.
 //
-// Next blocks until there is at least one name, and meanwhile syncs any unsynced appends itself. It returns an
-// error if ctx is done or [Log.Sync] fails.
+// A name can be reported early: a database that was appended to during an fsync may be listed before that data
+// is durable.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)

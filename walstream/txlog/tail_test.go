@@ -30,7 +30,9 @@ func TestTail(t *testing.T) {
 			}
 		}
 	}
-	next("a") // The append to "a" is reported because it was not yet durable when the Tail was created.
+	// Database "a" was written before the Tail existed, but not synced. Its data becomes durable only now, so
+	// the Tail reports it.
+	next("a")
 	fill(t, l, rnd, "c", 2)
 	fill(t, l, rnd, "b", 1)
 	next("b", "c")

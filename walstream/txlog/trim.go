@@ -105,9 +105,12 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	return l.drop(oldest, roster, kept, dropped)
 }
 
-// oldest returns the oldest segment, its successor and the total size of the log. The caller must release
-// the successor. Both segments are nil if the log has failed or is closed, if it has only one segment, or
-// if a transaction still being written began in the oldest.
+// oldest returns the oldest segment as a candidate for deletion, along with the second-oldest segment and the
+// total size of the log. The second segment is returned with a reference held, so that the caller can read it;
+// the caller must release that reference.
+//
+// The segments are nil if nothing can be deleted now, for example because an unfinished transaction began in
+// the oldest one.
 func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,8 +130,8 @@ func (l *Log) oldest() (oldest, next *segment, size int64, err error) {
 	return segs[0], segs[1], size, nil
 }
 
-// roster reads the list at the start of the segment that holds each database's last transaction header before
-// this segment. It returns the headers by database name.
+// roster returns, for each database, the header of its last transaction before this segment. It reads these
+// headers from the start of the segment file.
 func (s *segment) roster() (map[string]walstream.Header, error) {
 	scan := &scanner{segs: []*segment{s}, ends: []int64{s.begin}, at: format.Location{Seg: s.no, Off: format.HeadSize}}
 	headers, err := readRoster(scan, s.head.Rosters)

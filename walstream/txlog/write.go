@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// put appends one entry (frame) to the log, starting a new segment if the current one is full. If more of the
-// log has become durable, it first writes a marker that records the durable location for crash recovery.
+// put appends one entry (frame) to the log, starting a new segment if the current one is full. After an fsync,
+// the next put also writes a marker that tells crash recovery how far the log is durable.
 //
 // On success it calls publish with the frame's start and end while holding l.mu. On error the frame is not
 // visible. The caller holds l.write.

@@ -141,8 +141,8 @@ func parseLocation(b []byte) Location {
 type Void struct {
 	Database string
 	From     Location // location of the first discarded record
-	// Last is the header that ends at the position to which the database is rewound. Its Kind is 0 if there is
-	// no such header.
+	// Last is the header of the log entry that becomes the database's newest once the later transactions are
+	// discarded. Its Kind is 0 if there is no such entry.
 	Last   walstream.Header
 	Forget bool // discard the database's entire log
 }

@@ -9,23 +9,28 @@ import (
 
 // A full segment ends in a footer, an index that saves scanning the segment when the log is opened. The footer
 // is written after the records are durable. It is only an optimization: a torn or missing footer loses no data.
-// Numbers in parentheses are sizes in bytes.
+// In the layouts below, numbers in parentheses are sizes in bytes.
 //
 //	body | "LSLGFOOT" | body offset (8) | body size (4) | body CRC (4) | CRC of the preceding 24 bytes (4)
 //
-// The body has one [Entry] for each database whose log changed in the segment, or that has a transaction
-// continuing in the next one. The fields of Entry are stored in this order. Each transaction header is preceded
-// by its length (2).
+// The body has one [Entry] for each database that changed in the segment or has a transaction continuing in the
+// next one. An entry stores the following fields in order. A "header" is a transaction header preceded by its
+// length (2).
 //
-//	database name (Name): length (1) and bytes
-//	whether the log knows the database (Exists): flag (1)
-//	header at the start of the database's log (Base)
-//	header of its newest transaction (Last)
-//	header of a transaction continued from an earlier segment (Span.Straddle)
-//	range of its records: BaseAt (16), End (16)
-//	unfinished transaction (Open): Start (16), Parts (4)
-//	indexed transactions (Span.Anchors): count (4), then for each: Pre (24), At (16)
-//	discarded ranges (Voids): count (4), then for each: From (16), To (16), the header Last
+//	Name           length (1), bytes  name of the database
+//	Exists         flag (1)           whether the database has a position yet
+//	Base           header             the entry just before its oldest retained transaction
+//	Last           header             its newest transaction
+//	Span.Straddle  header             a transaction that began in an earlier segment and ends in this one
+//	BaseAt         location (16)      where its retained records start in the log
+//	End            location (16)      where they end
+//	Open.Start     location (16)      where its unfinished transaction starts
+//	Open.Parts     count (4)          how many records of that transaction are written
+//	Span.Anchors   count (4), items   a sample of its transactions, for seeking
+//	Voids          count (4), items   ranges of the log in which its records were discarded
+//
+// An item of Span.Anchors is a transaction's starting position (24) and location (16). An item of Voids is the
+// start (16) and end (16) of a range, and then the header of the last transaction before that range.
 const (
 	footerMagic = "LSLGFOOT"
 	// FooterTail is the length of the fixed-size trailer after a footer's body.
@@ -37,14 +42,16 @@ const (
 // Interval is a range of the log in which one database's records have been discarded.
 type Interval struct {
 	From, To Location
-	// Last is the header of the database's last transaction before the records that this Interval discards.
+	// Last is the header of the database's last transaction before the discarded range.
 	Last walstream.Header
 }
 
-// Span indexes the transactions of one database that end in one segment.
+// Span helps a reader find one database's transactions in one segment. A transaction that extends over several
+// segments belongs to the segment that holds its last record.
 type Span struct {
-	// Anchors locate a sample of one database's transactions that end in this segment, always including the
-	// first. If that first transaction starts in an earlier segment, the Straddle field holds its header.
+	// Anchors holds the locations of some of the database's transactions in this segment, so that a reader can
+	// start scanning near its target. The segment's first transaction is always included. If that transaction
+	// began in an earlier segment, Straddle is its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -58,15 +65,18 @@ type Anchor struct {
 // Entry describes one database in a segment's footer (its index), as of the end of that segment.
 type Entry struct {
 	Name string
-	// Exists is false if the log knows no position for the database, for example while its first transaction is
-	// incomplete.
+	// Exists is false if the database has no position in the log. For example, only part of its first
+	// transaction may have been written so far.
 	Exists bool
-	// Base.Post is the position before the database's oldest retained transaction. Last is the header of its
-	// newest transaction.
-	Base, Last  walstream.Header
-	BaseAt, End Location // The database's retained records all lie between these two locations.
+	// Base and Last are the two ends of the database's log. Base gives the position just before the oldest
+	// retained transaction. Last is the header of the newest transaction.
+	Base, Last walstream.Header
+	// BaseAt and End delimit the part of the log that holds the database's retained records: BaseAt is its
+	// start, and End is its end.
+	BaseAt, End Location
 	Span        Span
-	// Voids are the ranges of the database's records that were discarded while this segment was being written.
+	// Voids records each time that the database's log was rewound while this segment was being written. Each
+	// item is a range of the log in which readers must ignore the database's records.
 	Voids []Interval
 	Open  Partial // transaction that continues in the next segment, or zero
 }

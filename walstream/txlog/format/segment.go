@@ -27,9 +27,9 @@ func (a Location) Compare(b Location) int {
 // Before reports whether a precedes b in the log.
 func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 
-// A segment file consists of a header, roster frames (each database's position at the start of the segment),
-// and records mixed with other metadata frames. A full segment also ends in an index, the footer (see
-// [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header is:
+// A segment file starts with a header and with roster frames, which list each database's position at the start
+// of the segment. Transaction records follow, mixed with other metadata frames. A full segment ends in an
+// index, the footer (see [AppendFooter]). All integers are big-endian and all CRCs are CRC-32C. The header is:
 //
 //	0           8        12       16         24               32        36
 //	┌───────────┬────────┬────────┬──────────┬────────────────┬─────────┐
@@ -37,9 +37,9 @@ func (a Location) Before(b Location) bool { return a.Compare(b) < 0 }
 //	│           │        │        │          │ of the previous│ 0–31    │
 //	└───────────┴────────┴────────┴──────────┴────────────────┴─────────┘
 //
-// Two header fields serve crash recovery. The offset at which the previous segment's records end classifies
-// damage in that segment: before the offset a record is damaged, and after it only the footer is. The number of
-// roster frames shows whether this segment was created completely.
+// Crash recovery uses two of these fields. The number of roster frames shows whether this segment was created
+// completely. The offset at which the previous segment's records end shows whether damage in that segment has
+// hit records or just the footer.
 const (
 	segmentMagic   = "LSNODLOG"
 	segmentVersion = 1

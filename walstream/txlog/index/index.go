@@ -34,8 +34,8 @@ type Index struct {
 type State struct {
 	Name string
 	// Base marks the start of the database's log: Base.Post is the position before the oldest retained
-	// transaction. Base is normally the header that ends at that position. If that header is unknown, Base.Kind
-	// is 0.
+	// transaction. Normally Base is the full header of the log entry that led to that position. If that header
+	// is unknown, Base.Kind is 0.
 	Base   walstream.Header
 	BaseAt format.Location // the database's records before this location are ignored
 	// Last is the header of the database's newest entry: a transaction, an epoch change or a restart of its
@@ -43,8 +43,9 @@ type State struct {
 	Last  walstream.Header
 	End   format.Location   // end of the last frame that changed the database's log
 	Voids []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
-	// Line is incremented whenever the database's log is rewound or restarted. A reader compares it with an
-	// earlier value to detect that transactions were discarded meanwhile.
+	// Line is a counter that increases whenever the database's history is rewritten: when its log is rewound,
+	// removed or reset to a new starting position. A reader compares it with an earlier value to detect that
+	// transactions were discarded while it was reading.
 	Line    uint64
 	Durable walstream.Position // the database's log is on disk up to this position
 	pending walstream.Position // becomes Durable when the sync in progress completes
@@ -132,8 +133,9 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void discards the transactions of v.Database that start at or after v.From. If v.Forget is set, it discards
-// the database's whole log. The two locations are the start and end of the log entry that stores v.
+// Void updates the index for a log entry v that discards a database's newest transactions: those that start at
+// or after v.From. If v.Forget is set, the database's whole log is discarded. The location arguments say where
+// v itself starts and ends in the log.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -150,8 +152,8 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.dbs[v.Database] = st
 	}
 	x.prune(v.Database, v.From)
-	// If the first transaction to discard is in an already deleted part of the log, the database's log now
-	// starts at v.Last.
+	// The discarded range can begin in a part of the log that is already deleted. None of the database's
+	// transactions remain then, so its log now starts at the position to which it was rewound.
 	if v.From.Before(st.BaseAt) {
 		st.Base, st.BaseAt = v.Last, at
 		st.Base.Database = v.Database
@@ -184,8 +186,9 @@ func (x *Index) prune(name string, from format.Location) {
 	}
 }
 
-// DropBefore removes all segments before seg from the index. roster maps each database to the header of its
-// last transaction before seg.
+// DropBefore removes all segments before seg from the index, and advances the start of each database's log
+// accordingly. To find the new starts, it needs the header of each database's last transaction before seg,
+// which the roster map provides.
 func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	for no := range x.spans {
 		if no < seg {
@@ -206,10 +209,11 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 }
 
 // BaseAfterDrop predicts where one database's log would start if the segments before seg were deleted. The
-// roster argument maps each database to the header of its last transaction before seg.
+// roster map provides the header of each database's last transaction before seg.
 //
-// The first result is the header of the newest transaction that would be wholly or partly deleted. The second
-// is the segment in which that transaction ends, or seg if that is later.
+// It returns the header of the newest transaction that would be wholly or partly deleted, and a segment number.
+// That number is normally seg. If the transaction continues into the remaining segments, it is the segment in
+// which the transaction ends.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -217,8 +221,9 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// The roster map holds the last transaction before seg, but that transaction may have been discarded since.
-	// In that case, use the last transaction before the discarded records.
+	// The database's log may have been rewound to a point before seg after that segment was created. The roster
+	// map then names a transaction that no longer counts. Use the transaction to which the log was rewound
+	// instead.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -282,9 +287,9 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore searches a sorted list of indexed transactions and returns the location of the last one that
-// starts before pos. If limit is 1 rather than 0, a transaction that starts exactly at pos also qualifies. It
-// returns false if none qualifies.
+// anchorBefore returns the location of the last transaction in a sorted list that starts before pos, or false
+// if there is none. The limit argument selects the comparison: 0 means strictly before pos, and 1 means at or
+// before pos.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
@@ -293,9 +298,9 @@ func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (f
 	return anchors[i-1].At, true
 }
 
-// LastAnchor returns the database's latest position that satisfies the given predicate, or zero if there is
-// none. It considers only the sample of positions that is indexed for each segment. Once the predicate is false
-// for a position, it must be false for all later ones.
+// LastAnchor returns the database's latest indexed position that satisfies the given predicate, or zero if
+// there is none. Only some transactions are indexed, so the log may hold a later position that also satisfies
+// it. Once the predicate is false for a position, it must be false for all later ones.
 func (x *Index) LastAnchor(name string, within func(walstream.Position) bool) walstream.Position {
 	var best walstream.Position
 	for _, spans := range x.spans {
