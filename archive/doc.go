@@ -19,8 +19,15 @@
 //	restore   plans and executes restores
 //	livecopy  keeps a read-only replica at the archive's newest state
 //
-// Each database has a folder for each epoch in which it was archived. The folder's manifest names the earlier
-// folder that it continues (its parent) and the transaction at which it branches off.
+// Each database has a folder for each epoch in which it was archived. A folder can continue an earlier folder,
+// called its parent. A manifest file in the folder names the parent and the transaction at which the folder
+// branches off.
+//
+// Within a folder, segments are grouped into levels. Compaction merges the small segments of one level into
+// larger segments of the next level.
+//
+// If a segment is lost or damaged, the primary tries to rebuild it from its transaction log. This is called a
+// repair.
 //
 // Invariants:
 //   - Nothing is archived beyond the position that is durable on a quorum of voters, so a failover never
@@ -30,10 +37,11 @@
 //   - Only an epoch's primary adds new transactions to that epoch's folder. A restore that follows a folder to
 //     its parent ignores the parent's objects beyond the branch point.
 //   - Within one folder and level, objects become visible in TXID order, except during a repair.
-//   - A repair rebuilds a lost segment from the log, even in an earlier epoch's folder. It deletes and rebuilds
-//     a damaged segment only in the primary's own folder.
+//   - A primary may repair a lost segment in any folder. Repairing a damaged segment requires deleting it
+//     first, which a primary does only in the folder of its own epoch.
 //   - Retention deletes an object only after the decision is committed to the Raft state. It measures age by
-//     the clock that timestamps the objects, and deletes nothing while clocks disagree.
+//     the clock that timestamps the objects. It deletes nothing while the clocks of the nodes and the store
+//     disagree.
 //   - Commit times never decrease from one transaction to the next.
 //   - A restore reads and verifies in full every object that it uses. The restored file matches the checksum
 //     recorded with the last object, if there is one. A damaged object yields an error that names it, never a

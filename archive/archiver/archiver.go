@@ -29,9 +29,7 @@ type Archiver struct {
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
-	// starved holds the tasks that are due but have not started, by kind of work (uploads, maintenance, test
-	// restores). A task waits here while too many jobs of its kind are running, or while Reset pauses the
-	// archiver. Guarded by mu.
+	// starved holds the tasks that are due but still waiting for their turn to run. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
 	// pauses counts the calls to Reset that are currently pausing the archiver. No job starts while it is above
@@ -53,17 +51,18 @@ type Database struct {
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget
-	// seen is when the archiver first noticed a new commit. It is reset to zero whenever an upload starts.
+	// The seen field is the time of the first commit notification since the latest upload began, or zero if
+	// there was none.
 	seen time.Time
-	// written counts the bytes of new transactions that have been archived. It is approximate: commits that
-	// arrive during an upload are counted only after the next upload.
+	// The written field is the value that the logged counter had when the last successful upload began. The
+	// difference between the two estimates the bytes still to be archived.
 	written         int64
 	errs            [lanes]error
 	snapshotWaiters waiters // callers waiting for a snapshot
 	flushWaiters    waiters // callers waiting for an upload to finish
 	testWaiters     waiters // callers waiting for a test restore to finish
-	// uploadedSizes holds the sizes of recently uploaded objects, by key. The periodic check of the archive
-	// uses it to avoid opening those objects, and then clears it.
+	// uploadedSizes holds the sizes, by key, of the objects uploaded since the last periodic check of the
+	// archive. The next check trusts these objects if their sizes still match.
 	uploadedSizes map[string]int64
 	// The result of the last successful restorability check. [Archiver.FlushVerified] builds on it instead of
 	// checking the whole archive again.
@@ -134,9 +133,8 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		// An earlier primary has archived this database. If the database stays idle, no upload would reveal
-		// that its archive has been lost or that the encryption keys have changed. Schedule a check for both
-		// problems soon.
+		// This database already has an archive, which may have been lost or may use outdated encryption keys.
+		// Check the archive soon, even if the database stays idle.
 		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
@@ -250,8 +248,8 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	// The job was a test restore. Such jobs record their own success or failure, so only the waiting callers
-	// need to be notified here.
+	// A job that tests restoring from the archive records its own result. Just wake the callers that wait for
+	// it.
 	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
@@ -395,8 +393,8 @@ type Status struct {
 	// Err joins the archive's current problems, or is nil if there are none. A problem is a failing upload or
 	// maintenance job, damage to the archive, or an overdue verification of the archive.
 	Err error
-	// Found is true once this archiver has confirmed, by accessing the object store, that the database is
-	// archived there. Until then, the TXID field only repeats what the Raft state records.
+	// The Found field is true once this archiver has seen the database in the object store. Until then, the
+	// archived position in this status is unconfirmed.
 	Found bool
 }
 
@@ -435,7 +433,8 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	d.snapshotWaiters = append(d.snapshotWaiters, done)
 	now := time.Now()
 	last := a.cfg.Log.Last(name).TXID
-	// A pending request may be waiting for the next commit, which may never come. This snapshot replaces it.
+	// An earlier snapshot request may be waiting for a future commit. Lower its target, so that this call does
+	// not hang on an idle database.
 	d.plan.wantedTXID = min(d.plan.wantedTXID, last)
 	d.plan.wantSnapshot(last, now)
 	a.scheduleLocked(d, now)

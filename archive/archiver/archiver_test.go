@@ -54,9 +54,8 @@ func TestArchive(t *testing.T) {
 	})
 }
 
-// TestTerms checks that the archive continues across changes of primary without a new snapshot. A new primary
-// with no commits must write nothing to the store. After it has verified the archive once, it must leave the
-// store alone for the next minute.
+// TestTerms checks that a new primary continues the existing archive without taking a snapshot. If there are no
+// new commits, the primary must write nothing, and must send no requests for a minute after its initial check.
 func TestTerms(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t
@@ -209,8 +208,8 @@ func TestGap(t *testing.T) {
 	})
 }
 
-// TestOtherLine checks that archiving continues without another snapshot after archived commits are discarded,
-// as can happen in a recovery from quorum loss. The next primary's commits must be restorable.
+// TestOtherLine rolls the database back past commits that are already archived, as recovery from quorum loss
+// can do. The next primary's commits must be restorable without a new snapshot.
 func TestOtherLine(t *testing.T) {
 	inWorld(t, func(w *world) {
 		t := w.t

@@ -93,9 +93,9 @@ func TestNothingGoesInDoubt(t *testing.T) {
 	})
 }
 
-// TestToldByAClockAhead checks that the archiver distrusts timestamps that were saved while a clock was running
-// ahead. It must not postpone snapshots or other periodic jobs until that future time. If a planned deletion of
-// old objects is dated in the future, the archiver must cancel it.
+// TestToldByAClockAhead starts from archiver state that was saved while the clock was 40 days fast. Periodic
+// jobs must not wait for that date. A pending deletion must be canceled, because its objects may not really
+// have expired.
 func TestToldByAClockAhead(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	ahead := now.Add(40 * 24 * time.Hour)
@@ -114,8 +114,8 @@ func TestToldByAClockAhead(t *testing.T) {
 	}
 }
 
-// After a repair, the test restore that confirms it becomes overdue relative to the repair, and not to the
-// start of the term.
+// Repairing a damaged archive restarts the deadline for the next test restore, so that test is not immediately
+// reported as overdue.
 func TestRetestNotOverdue(t *testing.T) {
 	p, began := sweepPolicy(), time.Now()
 	p.Test = 24 * time.Hour

@@ -44,8 +44,8 @@ type Source struct {
 	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	// Read copies the page with the given number into dst. Page 1 must have the header of a writable database,
-	// even if the file is currently marked read-only.
+	// Read copies the page with the given number into dst. Implementations must clear the read-only flag in the
+	// database header on page 1, so that a restored database is writable.
 	Read  func(no uint32, dst []byte) error
 	Close func() error
 }

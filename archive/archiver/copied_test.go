@@ -13,7 +13,7 @@ import (
 // TestGoesOnWithACopy checks that archiving continues after the archive was copied to another store by a
 // tool that drops object metadata.
 func TestGoesOnWithACopy(t *testing.T) {
-	// If forgotten is true, the test also erases the archive progress that is recorded in the Raft state.
+	// Run the scenario twice: once with the archiving progress saved in the Raft state, and once without.
 	for _, forgotten := range []bool{false, true} {
 		inWorld(t, func(w *world) {
 			w.newTerm(testPolicy())
@@ -45,9 +45,9 @@ func TestGoesOnWithACopy(t *testing.T) {
 			}
 			w.wantRestored(restore.Target{}, w.pos.TXID)
 			if !forgotten {
-				// Restore to the old primary's last transaction, and accept a slightly earlier one. The archive
-				// was copied without its metadata, so the new primary may have uploaded the last few
-				// transactions again in different batches. A restore can stop only at the end of a batch.
+				// Accept a restore that stops slightly before the old primary's last transaction. The new
+				// primary may have uploaded that transaction again, in the middle of a batch, where a restore
+				// cannot stop.
 				if got, err := w.restored(restore.Target{TXID: before, Before: true}); err != nil || got == 0 || got+20 < before {
 					w.t.Errorf("restored to %d of %d, %v", got, before, err)
 				}

@@ -1,24 +1,31 @@
 // Package archiver uploads a primary's committed transactions to one archive destination and maintains the
 // objects there. An [Archiver] lives for one Raft term.
 //
+// Transactions are uploaded in batches called segments. Each epoch has its own folder in the archive, described
+// by a manifest file.
+//
+// The archiver verifies the archive in two ways. A restorability check plans a restore and inspects the header
+// and trailer of objects that it has not seen before. The code calls this "proving". A test restore reads every
+// byte that a restore needs.
+//
+// Lost or damaged segments are rebuilt from the transaction log. If that is not possible, the archive continues
+// from a snapshot of the database.
+//
 // Each database has a planner, which does no I/O and decides which job is due. Jobs run in three concurrent
 // groups, called lanes, so that slow work does not delay uploads:
-//
-//	upload       segments from the log; progress reports to the cluster
-//	maintenance  compaction, snapshots, restorability checks, retention
-//	test         test restores
-//
-// A restorability check ("prove" in the code) plans a restore and inspects the header and trailer of objects
-// that it has not seen before. A test restore reads every byte of the planned objects. Lost or damaged segments
-// are rebuilt from the log. If that is not possible, the archive continues from a snapshot of the database.
+//   - The upload lane uploads segments and records the progress in the Raft state.
+//   - The maintenance lane runs compaction, snapshots, restorability checks and the deletion of expired
+//     objects.
+//   - The test lane runs test restores.
 //
 // Invariants:
 //   - Only transactions that are durable on a quorum are archived.
 //   - An Archiver writes new transactions only to the folder of its own epoch, and writes the folder's manifest
 //     first. In earlier folders it only adds missing segments, refreshes manifests and deletes expired objects.
 //   - Segments and snapshots are never overwritten. A retried segment upload has the same bytes.
-//   - An expired object is deleted only after the deletion was reported to the cluster and a grace period has
-//     passed, and never while clocks disagree.
+//   - Before it deletes an expired object, the archiver records the decision in the Raft state and waits for a
+//     grace period.
+//   - Expired objects are not deleted while this host's clock disagrees with that of the store or another node.
 //
 // The package does not elect the primary or decide who owns the archive. It relies on [Node] for both.
 package archiver

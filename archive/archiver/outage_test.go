@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestAsFineAfterAnOutage checks that an outage of the store does not make point-in-time recovery less precise.
-// A restore to a time during the outage must be accurate to two seconds. Once only merged segments remain, it
-// must be accurate to one minute.
+// TestAsFineAfterAnOutage checks that commits made during a store outage can be restored as precisely as any
+// others. The required precision is two seconds at first, and one minute after the fine-grained segments have
+// expired.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -14,12 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// findEnd determines the position from which to continue archiving d, and records it. It searches the archive,
-// newest epoch first, for the last object whose database checksum matches this node's transaction log. If none
-// matches, it records nothing, and archiving starts with a snapshot.
+// findEnd finds the newest archived position that is also in this node's transaction log, and makes uploads
+// continue from there. If there is none, archiving starts with a snapshot.
 //
-// The position is not always the end of the archive. Later objects may hold commits that the cluster discarded
-// when it recovered from quorum loss.
+// The archive may extend past that position, with commits that the cluster discarded after losing its quorum.
 func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) error {
 	epochs, err := restore.NewSource(s, d.name).Epochs(ctx)
 	if err != nil {
@@ -33,8 +31,8 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 		}
 		if epoch == a.cfg.Epoch {
 			if err := a.resume(ctx, s, d); damaged(err) {
-				// This epoch's manifest is missing or damaged, so look for the last archived position in older
-				// epochs instead. A later upload writes the manifest again.
+				// Without a valid manifest file, this epoch's archive folder is unusable, so try the older
+				// epochs. A later upload writes the manifest again.
 				continue
 			} else if err != nil {
 				return fmt.Errorf("find the last archived position of %s: %w", d.name, err)
@@ -61,10 +59,8 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 	return nil
 }
 
-// resume loads the manifest of the current epoch's archive folder, if that folder turns out to exist already.
-// This happens if the database was unregistered and registered again in the same epoch. It also happens if an
-// upload reached the store but its response was lost. The error wraps [ErrForeign] if another node or cluster
-// wrote the manifest.
+// resume loads the manifest of the current epoch's archive folder, so that uploads can continue in a folder
+// that already exists. The error wraps [ErrForeign] if another node or cluster wrote the manifest.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
 	key := a.termFolder(d, s).Manifest()
 	text, err := readManifest(ctx, s, key)
@@ -101,8 +97,8 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 			if err == nil {
 				c, err = layout.ParseContents(described.Meta)
 			}
-			// Leave a missing or damaged segment out of the result. The periodic check of the archive is
-			// responsible for repairs.
+			// A missing or damaged segment cannot be compacted, so skip it. Repairs are left to the periodic
+			// check of the archive.
 			if damaged(err) {
 				continue
 			}
@@ -115,11 +111,10 @@ func (a *Archiver) unmerged(ctx context.Context, s store.Store, d *Database) (al
 	return all, nil
 }
 
-// findEndInFolder returns the last position that is both archived in the given epoch's folder and present in
-// this node's transaction log. The returned position is zero if there is none.
+// findEndInFolder returns the newest position in one epoch's archive folder that is also in this node's
+// transaction log. The position is zero if there is none.
 //
-// lastReport is a hint from the Raft state about how far archiving got. If the hint applies to this folder and
-// agrees with the log, only later segments are listed.
+// lastReport is the archiving progress saved in the Raft state. It can spare listing the whole folder.
 func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Database, epoch walstream.Epoch,
 	lastReport Report) (archiveEnd, error) {
 	f := layout.EpochFolder(d.name, epoch, s.Directory())
@@ -150,9 +145,8 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 		pos := walstream.Position{Epoch: epoch, TXID: lastReport.TXID, Checksum: lastReport.Checksum}
 		return archiveEnd{epoch: epoch, pos: pos, at: lastReport.Time}, nil
 	}
-	// None of the archived segments matches this node's transaction log, so they presumably come from another
-	// timeline. Fail if they are in the current epoch and reach at least this node's last transaction: a
-	// restore would use them instead of this node's commits.
+	// Any segments in this folder presumably belong to another timeline. Fail if a restore would pick them
+	// instead of this node's commits.
 	if n := len(segments); epoch == a.cfg.Epoch && n > 0 && segments[n-1].Max >= a.cfg.Log.Last(d.name).TXID {
 		return archiveEnd{}, fmt.Errorf("find the last archived position of %s: %w: "+
 			"%s holds another timeline up to transaction %d", d.name,
@@ -161,9 +155,11 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	return archiveEnd{}, nil
 }
 
-// newestConfirmed searches for the last segment whose database checksum matches this node's log. It returns the
-// end of that segment, or the zero value if it finds none. The segments must be sorted by their last TXID. The
-// search is binary: it assumes that the matching segments come before all others.
+// newestConfirmed returns the end of the newest archived segment that is on this node's timeline, or the zero
+// value if it finds none.
+//
+// The segments must be sorted by their last TXID. The binary search assumes that segments from another timeline
+// come last.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd
@@ -178,8 +174,8 @@ func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Databa
 			}
 			return archiveEnd{}, err
 		}
-		// The segment was copied without its metadata, so its database checksum is unknown. Assume that it does
-		// not match this node's log, and search the earlier segments.
+		// Some copy tools drop an object's metadata, which holds the database checksum. Such a segment cannot
+		// be compared with this node's log, so treat it as a mismatch.
 		if layout.Lost(o.Meta) {
 			high = try
 			continue

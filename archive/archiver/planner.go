@@ -77,15 +77,14 @@ type planner struct {
 	snapshot time.Time
 	// snapshotPos is the position of the last snapshot uploaded since this planner was created.
 	snapshotPos walstream.Position
-	// changed is true if transactions have been archived since the newest snapshot. Uploads by earlier
-	// primaries do not count.
+	// The changed field is true if this primary has archived transactions that the newest snapshot lacks.
 	changed bool
 	sweepAt time.Time // When to next search for expired objects; zero if not scheduled.
 	proveAt time.Time // When the next restorability check is due; zero if none is scheduled.
 	proven  Proof     // the last successful restorability check
 	tests   testState // state of test restores
-	// A test restore found damage in the archive. Snapshots are normally merged from archived objects, so the
-	// next one must be read from the live database instead.
+	// distrusted is true if a trial restore found the archive damaged. The next snapshot must then be read from
+	// the live database instead of being built from the archive.
 	distrusted bool
 	// When to upload a snapshot to repair an unrestorable archive; zero if no repair is scheduled.
 	healAt time.Time
@@ -199,9 +198,8 @@ func (s *planner) reportAt() time.Time {
 // longAgo is the due time of a job that should run immediately.
 var longAgo = time.Unix(0, 0)
 
-// removeDue returns when expired objects are next due to be deleted. A deletion may run only after it is
-// recorded in the Raft state. If no pending deletion is recorded there, removeDue returns the zero time, which
-// means not scheduled.
+// removeDue returns when to next delete expired objects from the archive. Deletions must be announced in the
+// Raft state first. Until one is announced, removeDue returns the zero time.
 func (s *planner) removeDue() time.Time {
 	if !slices.ContainsFunc(s.deletes, func(r Range) bool { return slices.Contains(s.lastReport.Deletes, r) }) {
 		return time.Time{}
@@ -236,8 +234,7 @@ func (s *planner) requestFlush(now time.Time) {
 	s.flushRequested = true
 }
 
-// found records pos as the last archived position. The other arguments are the epoch of the archive folder that
-// holds pos, and the commit time at pos.
+// The found method records that the archive ends at pos.
 func (s *planner) found(folder walstream.Epoch, pos walstream.Position, at time.Time) {
 	s.folder, s.archived, s.at = folder, pos, at
 }
@@ -253,8 +250,7 @@ func (s *planner) resume(waiting []object, now time.Time) {
 	}
 }
 
-// uploaded records that the segment or snapshot o was uploaded, so that the archive now ends at pos. It
-// schedules a restorability check and, for a segment, compaction.
+// The uploaded method updates the planner after a successful upload of object o. The archive now ends at pos.
 func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Position, now time.Time) {
 	s.found(folder, pos, o.Time)
 	s.proveBy(now.Add(proveAfter))
@@ -266,8 +262,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records that an upload has succeeded. If more commits arrived during the upload, the caller passes
-// the time at which it noticed the first of them. Otherwise it passes the zero time.
+// caughtUp records that an upload has succeeded. The argument is the time since which newer commits have been
+// waiting to be archived, or zero if there are none.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
@@ -307,8 +303,8 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// compacted records that the input segments were merged into the larger segment o. The policy may let the now
-// redundant inputs expire early. If so, compacted schedules a search for expired objects in time to find them.
+// The compacted method records that the input segments were merged into the larger segment o. The inputs are
+// now redundant, so it may schedule an earlier cleanup of the archive.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -324,9 +320,8 @@ func (s *planner) sweepBy(at time.Time) {
 	}
 }
 
-// backlog reports whether the unmerged segments of a level span at least two compaction intervals, as they do
-// after an outage. The planner then merges one interval at a time, so that each merged segment covers the
-// usual time span.
+// backlog reports whether compaction has fallen behind at the given level, as it does after an outage. The
+// threshold is twice the time span that one merge normally covers.
 func (s *planner) backlog(level int) bool {
 	all := s.pending[level]
 	return len(all) > 0 && all[len(all)-1].Time.Sub(all[0].Time) >= 2*s.policy.Compaction[level]
@@ -346,8 +341,8 @@ func (s *planner) dropPending(inputs []object, now time.Time) {
 	}
 }
 
-// boundary returns the end of the level's current compaction interval. The result keeps the monotonic
-// reading of now, so it is at most one interval away even if the wall clock jumps.
+// boundary returns when the current compaction interval ends at the given level. The result has a monotonic
+// clock reading, so a jump of the wall clock cannot delay compaction.
 func (s *planner) boundary(level int, now time.Time) time.Time {
 	interval := s.policy.Compaction[level]
 	return now.Add(interval - now.Sub(now.Truncate(interval)))
@@ -357,8 +352,8 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		// The requested snapshot cannot be taken until the archiver knows where the archive ends. Schedule an
-		// upload job, which finds that out even if there is nothing to upload.
+		// No snapshot is scheduled while the last archived position is unknown. Pretend that a commit arrived,
+		// because the resulting upload job looks up that position.
 		s.sawCommit(now)
 	}
 }
@@ -374,7 +369,8 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 	}
 }
 
-// report returns the database's current archive progress and pending deletions, to be stored in the Raft state.
+// The report method returns the state that a later primary needs in order to take over this database's archive.
+// The caller saves it in the Raft state.
 func (s *planner) report() Report {
 	r := s.lastReport
 	if !s.archived.IsZero() {
@@ -392,9 +388,8 @@ func (s *planner) report() Report {
 // reported records that the progress report r was stored in the Raft state.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// swept records the result of a search for expired objects. It queues the given ranges of objects for deletion,
-// skipping those that are already queued or do not fit. It schedules another search if the caller passes a
-// nonzero time at which more objects expire.
+// The swept method queues expired archive objects for deletion, until the queue is full. The caller also passes
+// the time at which more objects will expire, or zero if none will.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -414,14 +409,14 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable decides which of the expired objects that are queued for deletion may be deleted now. The time
-// passed in must come from the store's clock.
+// removable decides which queued deletions of archive objects may run now. The current time must come from the
+// store's clock.
+//
+// A deletion must first be saved in the Raft state and wait for a grace period.
 //
 // The results are:
-//   - ranges: the deletions that may run. They are recorded in the Raft state, and their grace period has
-//     passed.
-//   - void: the deletions that the caller must discard. Their timestamps are in the future, so a clock was
-//     wrong.
+//   - ranges: the deletions that may run.
+//   - void: the deletions that a wrong clock dated in the future. The caller must discard them.
 //   - next: how long to wait before calling removable again.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
@@ -439,8 +434,8 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// removed takes the given ranges of expired objects off the deletion queue, and sets the time at which to
-// process the queue again.
+// The removed method drops finished or canceled deletions from the queue, and sets when to process the queue
+// again.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
@@ -450,11 +445,11 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// failed records that job j has failed. All jobs of its group, either uploads or maintenance, then back off
-// exponentially.
+// The failed method records that job j has failed, and delays further jobs of the same category with
+// exponential backoff.
 //
-// A maintenance job may have failed because the archive is damaged. So failed also schedules a check of the
-// archive, unless a repair is already scheduled.
+// A failure during maintenance may mean that the archive is damaged, so it triggers a check unless a repair is
+// already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)
@@ -464,10 +459,11 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// succeeded records that job j has succeeded, and ends the retry delay for its group of jobs, either uploads or
-// maintenance. It reports whether the caller should clear the group's last error.
+// The succeeded method ends the retry backoff after job j has succeeded. It reports whether the caller should
+// clear the error from the previous failure.
 //
-// A successful check of the archive does not clear another job's error, because that job may still be failing.
+// A successful check of the archive does not show that other jobs, such as compaction, work again. Their errors
+// therefore stay.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

@@ -22,8 +22,8 @@ type Report struct {
 	Time     time.Time          `json:"time"`     // commit time of TXID
 	// when the newest snapshot was created or, if that is unknown, when archiving resumed
 	Snapshot time.Time `json:"snapshot,omitzero"`
-	// Keep is a transaction to which a caller wants to be able to restore exactly. An uploaded segment must
-	// therefore end there. Keep is 0 if there is no such request, or once the transaction is archived.
+	// Keep is the TXID of a requested restore point that is not archived yet, or 0. A restore applies only
+	// whole segments, so one must end at this transaction.
 	Keep    walstream.TXID `json:"keep,omitzero"`
 	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
 	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
@@ -37,8 +37,8 @@ type Range struct {
 	Level layout.Level    `json:"level"`
 	Max   walstream.TXID  `json:"max"`
 	At    time.Time       `json:"at"` // when the archiver decided to delete these objects
-	// Folder is true if everything archived under the epoch is to be deleted, including its manifest. The Level
-	// and Max fields are then unused and zero.
+	// The Folder field is true if the range covers an epoch's entire archive directory, including its manifest.
+	// Level and Max are then zero.
 	Folder bool `json:"folder,omitempty"`
 }
 
@@ -47,9 +47,7 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// same reports whether two reports of archive progress are so alike that the newer one, o, need not be saved in
-// the Raft state. For example, verifying an unchanged archive again is not worth saving every time; see
-// [Proof.worthReporting].
+// The same method reports whether the newer report o differs too little from r to be worth a Raft write.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&

@@ -16,22 +16,21 @@ type Proof struct {
 }
 
 const (
-	// proofGrace is how late the periodic check of an archive may be before the delay is reported as an error.
-	// A periodic test restore may be at least this late as well.
+	// proofGrace is the minimum time for which a periodic verification of the archive must be overdue before it
+	// counts as an error.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval limits Raft writes for an idle database. Verifying its archive yields the same TXID
-	// every time, so a new result is saved only if it is at least this much newer than the saved one.
+	// proofReportInterval is the minimum time between two verification results that are worth saving if the
+	// archive has not changed. It limits Raft writes for idle databases.
 	proofReportInterval = time.Hour
 )
 
-// Expired returns an error if the archive has gone unverified for too long. A quick check is due at least
-// daily, and a full test restore as often as the policy says. Each may be late by a grace period.
+// Expired returns an error if a periodic verification of the archive is overdue by more than a grace period. A
+// quick check is due daily, and a test restore as often as the policy says.
 //
-// Nothing can be verified while a node is down, so the caller passes its start time. The grace periods begin no
-// earlier than that time.
+// The since argument is when the node started. Time before that does not count as overdue, because a stopped
+// node cannot verify anything.
 //
-// A verification that has never succeeded is not an error: the archive may be new, or an older lsnode version
-// may have written r.
+// An archive with no recorded verification is not overdue. It may be new, or come from an older lsnode version.
 func (r Report) Expired(p Policy, since, now time.Time) error {
 	return errors.Join(
 		r.Proven.expired("restorability check", proveIdle, proofGrace, since, now),
@@ -54,15 +53,14 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// worthReporting reports whether the check result p should trigger a report to the cluster. It should if p
-// has another TXID than the last reported result, or is at least proofReportInterval newer.
+// worthReporting reports whether p, the result of verifying an archive, differs enough from the last saved
+// result to justify a Raft write.
 func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// expired returns an error if a restorability check or test restore is overdue; see [Report.Expired]. If no
-// time of a success is recorded for one of them, its interval counts from the creation of the planner. The
-// test restore that confirms a repair counts from that repair.
+// The expired method returns an error if the archive has gone unverified for too long. Unlike [Report.Expired],
+// it also sets a deadline for an archive with no recorded verification.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

@@ -77,9 +77,8 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
-// expectedEnd returns the TXID that a restore should reach if the archive is intact: the last one recorded as
-// archived. That record may describe commits that the cluster has since discarded. So expectedEnd returns zero
-// unless this node's transaction log confirms the record.
+// expectedEnd returns the TXID that a restore should reach if the archive is intact. It returns zero if this
+// node's log lacks the last archived commit, because the cluster may have discarded that commit.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -170,8 +169,8 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 		s.proveBy(now.Add(proveAfter))
 	}
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		// The archived snapshot is old and must be uploaded again, but the archiver first has to know where the
-		// archive ends. Schedule an upload job, which finds that out even if there is nothing to upload.
+		// A fresh snapshot is due, but none is scheduled while the last archived position is unknown. Trigger
+		// an upload job, which looks up that position.
 		s.sawCommit(now)
 	}
 }
@@ -183,8 +182,8 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		// The archiver cannot repair the archive with a snapshot until it knows where the archive ends.
-		// Schedule an upload job, which finds that out even if there is nothing to upload.
+		// The planner starts no snapshot while the last archived position is unknown. Trigger an upload job,
+		// which looks up that position.
 		s.sawCommit(now)
 	}
 }

@@ -61,8 +61,8 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // continue.
 type folder struct {
 	mu sync.Mutex
-	// parent is the last position that this epoch takes over from an earlier epoch's archive. This epoch's
-	// uploads continue from there. Guarded by mu.
+	// parent is the position in an earlier epoch's archive after which this epoch's uploads start. Guarded by
+	// mu.
 	parent      archiveEnd
 	hasManifest bool // The manifest is known to be stored. Guarded by mu.
 	// The encoded manifest; nil until it is built or loaded. The bytes are reused for every upload of the
@@ -103,8 +103,8 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 	return nil
 }
 
-// invalidateManifest makes the next ensureManifest call check the stored manifest, and rewrite it if it is
-// missing or damaged. It reports whether f has the manifest's bytes to rewrite it from.
+// invalidateManifest makes the next ensureManifest call rewrite the stored manifest if it is missing or
+// damaged. It reports whether a copy of the manifest is already in memory.
 func (f *folder) invalidateManifest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -121,9 +121,9 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent makes this epoch's uploads continue from e, a position that an earlier epoch archived. It returns
-// false if a different starting point is already fixed. The starting point is fixed once this epoch's manifest
-// has been built or loaded, because a manifest never changes.
+// setParent links this epoch's archive to position e in an earlier epoch's archive. The link cannot change once
+// this epoch's manifest file has been generated. In that case, setParent only reports whether e matches the
+// existing link.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,8 +133,8 @@ func (f *folder) setParent(e archiveEnd) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// pendingParent returns the earlier epoch from which this epoch's uploads will continue. The boolean is false
-// if there is no such epoch, or if this epoch's manifest has already made the choice final.
+// pendingParent returns the earlier epoch whose archive this epoch is about to extend. It returns false if
+// there is none, or if this epoch's manifest already names that epoch.
 func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -175,8 +175,8 @@ func readManifest(ctx context.Context, s store.Store, key string) ([]byte, error
 	return text, nil
 }
 
-// archiveEnd is the position at the end of an archived segment or snapshot, from which this primary can
-// continue the archive. The zero value means that no such position was found.
+// archiveEnd is an archived position after which this primary can append new transactions. The zero value means
+// that none was found.
 type archiveEnd struct {
 	// epoch identifies the archive folder in which the segment or snapshot is stored.
 	epoch walstream.Epoch

@@ -16,9 +16,8 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot after the archive's encryption keys have changed, so that the
-// new keys alone can restore the database. It detects a change by looking for a manifest in the restore plan
-// that is not encrypted with the current keys. Later calls for the same database do not repeat the request.
+// snapshotForNewRecipients requests a snapshot if a restore would read data that was encrypted with outdated
+// keys. Afterward, the current keys alone can restore the database. The request is made once per database.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

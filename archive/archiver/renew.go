@@ -18,9 +18,8 @@ func (s *planner) renewAt() time.Time {
 	return s.snapshot.Add(max(s.policy.Retention, s.policy.Snapshot))
 }
 
-// levelSpare is the compaction level that holds a temporary copy of a snapshot while the original is
-// replaced. A restore can start from that copy, because it accepts an object of any level that holds a
-// complete database.
+// levelSpare is the compaction level under which a replacement snapshot is stored temporarily. It keeps the
+// database restorable while an old or damaged snapshot with the same key is deleted.
 const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
@@ -40,8 +39,8 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	// An earlier call may have been interrupted and left an object under the temporary key. Delete that object
-	// so that the key can be used again.
+	// Delete any temporary copy of the snapshot that an interrupted call left behind, because an upload cannot
+	// overwrite it.
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}

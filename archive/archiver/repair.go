@@ -49,9 +49,11 @@ func (a *Archiver) repairLevelGaps(ctx context.Context, s store.Store, d *Databa
 	return nil
 }
 
-// repair rebuilds a missing or damaged segment from the log, or rewrites the current epoch's manifest from
-// memory. In an earlier epoch's folder it adds missing segments but does not replace damaged ones. It cannot
-// rebuild snapshots. The error wraps [compose.ErrGap] if the object cannot be rebuilt.
+// repair uploads a missing or damaged archive object again. It rebuilds a segment from the transaction log, and
+// the current epoch's manifest from memory.
+//
+// The error wraps [compose.ErrGap] if the object cannot be repaired. Examples are a snapshot, and a damaged
+// segment that an earlier primary uploaded.
 func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole *restore.Hole) (err error) {
 	folder := hole.Folder.Folder
 	own := folder == a.termFolder(d, s)
@@ -92,9 +94,8 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first segment to rebuild in order to fill a gap in the archive. The gap may have
-// held several segments. The planner remembers the segments that it has yet to merge, and uses them to recover
-// the original boundaries. Without that information, it returns the whole gap as one segment.
+// firstMissing returns the first of the lost segments that made up a gap in the archive. If their original
+// boundaries are unknown, the whole gap counts as one segment.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

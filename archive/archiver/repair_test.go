@@ -71,8 +71,8 @@ func TestLostIsWrittenAgain(t *testing.T) {
 				}{{name: "gone"}, {name: "gone again", again: true}, {name: "emptied", bad: []byte{}}, {name: "gone for the next term", dies: true}, {name: "other bytes", bad: make([]byte, 2000)}} {
 					all := w.commitUnmerged(10 * time.Second)
 					lost := []string{all[1], all[3], all[5]}
-					// Also damage the epoch's manifest, unless this case simulates a failover. Only the primary
-					// that wrote a manifest can repair it.
+					// Also damage the epoch's manifest file. Skip this in the failover case, because a new
+					// primary cannot repair its predecessor's manifest.
 					if !damage.dies {
 						lost = append(lost, layout.EpochFolder(testDB, w.epoch, false).Manifest())
 					}
@@ -144,7 +144,8 @@ func TestLostForGood(t *testing.T) {
 	})
 }
 
-// Snapshot does not wait for another commit if a compaction has requested a snapshot after the next commit.
+// Snapshot must succeed on an idle database, even if an earlier snapshot request is still waiting for a future
+// commit.
 func TestSnapshotOfIdleAfterLoss(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())
@@ -154,7 +155,7 @@ func TestSnapshotOfIdleAfterLoss(t *testing.T) {
 		if _, err := w.archiver.Snapshot(ctx, testDB); err != nil {
 			w.t.Fatal(err)
 		}
-		// A compaction makes this request if it finds a segment lost and the last snapshot is up to date.
+		// Request a snapshot at the next commit, as compaction can do after a segment is lost.
 		w.archiver.update(w.archiver.databases[testDB], func(p *planner, now time.Time) { p.wantSnapshot(w.pos.TXID+1, now) })
 		if pos, err := w.archiver.Snapshot(ctx, testDB); err != nil || pos.TXID != w.pos.TXID {
 			w.t.Errorf("snapshot at %s, %v", pos, err)

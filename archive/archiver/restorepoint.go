@@ -7,12 +7,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Keep creates a restore point at txid, which must be the last logged transaction. It makes a segment end
-// there, so that a restore can stop exactly at txid even if more transactions are logged before the upload.
+// Keep creates a restore point, so that the database can later be restored to exactly txid. That transaction
+// must be the last one logged.
 //
-// Keep does not wait for the upload. It reports the restore point to the cluster, so that the next primary
-// honors it after a failover. Only one restore point can be pending: a new one replaces an earlier one that is
-// not archived yet.
+// Keep does not wait for the transaction to be archived. It saves the request in the Raft state, so that the
+// request survives a failover.
+//
+// A new restore point replaces an earlier one that is not archived yet.
 func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
 	a.mu.Lock()
 	d := a.databases[name]

@@ -9,9 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestKeep checks that Archiver.Keep makes it possible to restore to exactly the given transaction. The test
-// blocks uploads while more commits arrive, so the transaction would normally end up in the middle of a
-// segment. In one variant, a failover leaves the upload to the next primary.
+// TestKeep checks that Archiver.Keep allows a restore to exactly the given transaction, even if more commits
+// arrive before it is uploaded. In one variant, a failover leaves the upload to the next primary.
 func TestKeep(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, func(w *world) {

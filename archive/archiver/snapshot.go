@@ -14,9 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// snapshot uploads a snapshot of the last archived state. It builds the snapshot by merging the archive's own
-// objects, which also verifies them. If the archive turns out to be unusable, or was found to be so earlier, it
-// reads the live database at its current position instead.
+// The snapshot method uploads a full copy of the database. It normally builds the copy from archived objects,
+// which also verifies them. If the archive is unusable, the copy comes from the live database.
 func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	defer func() {
 		if err != nil {
@@ -67,12 +66,11 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the coming snapshot merely refreshes the archive of an unchanged database,
-// without having been requested. Such a snapshot may have the same key as an existing one, which the caller
-// must then replace.
+// prepareSnapshot reports whether the next snapshot is a routine refresh for an idle database. The caller may
+// then have to replace an existing snapshot with the same key.
 //
-// If a test restore has found damage, prepareSnapshot also arranges for the snapshot to be read from the live
-// database.
+// If a test restore has found the archive damaged, prepareSnapshot also switches the snapshot's source to the
+// live database.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

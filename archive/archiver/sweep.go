@@ -23,9 +23,11 @@ type epochFolder struct {
 	limit walstream.TXID
 }
 
-// listFolders lists the objects in each folder of a database, in epoch order. It skips folders whose manifest
-// is missing or cannot be decrypted. If a manifest is corrupt, it omits that folder and all older ones, because
-// it cannot tell which of them a restore needs.
+// listFolders lists the archive folders in which to look for expired objects, in epoch order. It skips a folder
+// whose manifest is missing or cannot be decrypted.
+//
+// A corrupt manifest hides which older folders a restore needs. To protect them from deletion, listFolders
+// returns only the folders after it.
 func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -61,10 +63,10 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 	return folders, nil
 }
 
-// setChainLimits sets the highest TXID that a restore may read from each epoch's folder. The newest folder is
-// readable in full. Each folder names a parent, the earlier folder that it continues. A folder on that chain of
-// parents is readable up to the earliest point at which a later one branches off. Any other folder keeps the
-// limit 0, which means that restores do not use it.
+// setChainLimits marks which part of each epoch's archive folder is on the current timeline. For example, if
+// the newest epoch continues from TXID 7 of epoch 1, the folder of epoch 1 gets the limit 7.
+//
+// The newest folder is unlimited. A folder that is not on the timeline keeps the limit 0.
 func setChainLimits(folders []*epochFolder) {
 	want, limit := walstream.Epoch(0), ^walstream.TXID(0)
 	for i, f := range slices.Backward(folders) {
@@ -75,13 +77,14 @@ func setChainLimits(folders []*epochFolder) {
 	}
 }
 
-// sweepable returns the expired objects of a database and the time when more will expire. That time is zero if
-// nothing will expire until objects are added. The rules are:
+// sweepable returns the archive objects of a database that have expired, and the time when more will expire.
+// That time is zero if no further expiry is in sight.
+//
+// The rules are:
 //   - Of the snapshots older than the retention period, the newest is kept. Everything before it expires.
-//   - A segment that was merged into a larger one expires sooner, at the age that Policy.Detail sets for its
-//     level.
-//   - An epoch's folder that is not part of the current history expires once everything in it is older than the
-//     retention period.
+//   - A segment that was merged into a larger one expires sooner; see Policy.Detail.
+//   - Each epoch has a folder. If the newest epoch does not build on a folder, that folder expires once all its
+//     objects are older than the retention period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -117,9 +120,10 @@ func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	return false
 }
 
-// base looks in folder f for the newest usable snapshot that is older than the retention period, and reports
-// whether there is one. That snapshot makes the folder's earlier objects unnecessary, so base marks them as
-// expired.
+// The base method finds the newest snapshot in folder f that is older than the retention period, and marks the
+// objects before it as expired. It reports whether it found one.
+//
+// Snapshots that are not on the current timeline are ignored.
 func (w *sweep) base(f *epochFolder) bool {
 	for _, sn := range slices.Backward(f.levels[layout.LevelSnapshot]) {
 		if sn.Max > f.limit || !w.old(sn.Written, w.policy.Retention) {
@@ -144,11 +148,11 @@ func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	}
 }
 
-// merged marks small segments in f as expired if compaction has copied them into a larger segment and they are
-// old enough. Policy.Detail sets the required age.
+// The merged method marks small segments in f as expired once compaction has copied them into a larger segment.
+// They must first reach the age set by Policy.Detail.
 //
-// Segments that were merged together expire together. A restore can therefore apply the larger segment and then
-// continue with the small segments that remain.
+// Segments that were merged together expire together, so the remaining small segments start where a larger one
+// ends.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -165,9 +169,8 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering looks for a segment above compaction level l that contains all transactions of o. It returns the
-// match from the lowest such level. It ignores snapshots, and segments that extend past the part of this folder
-// that restores use.
+// covering finds a segment at a compaction level above l that contains all transactions of o, preferring the
+// lowest level. It ignores snapshots, and segments that reach into an abandoned timeline.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -179,9 +182,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// Small segments may expire early only if compaction has merged them into a larger one. An object that
-		// starts at TXID 1 does not count, because it is a copy of the entire database and not the result of a
-		// merge.
+		// Skip an object that starts at TXID 1. It is a copy of the whole database, not the result of merging
+		// segments.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -189,11 +191,11 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// folder marks an epoch's entire archive folder as expired if everything in it is older than the retention
-// period.
+// The folder method marks an epoch's entire archive folder as expired if everything in it is older than the
+// retention period.
 //
-// A later epoch may have a snapshot that is itself older than the retention period, which makes f unnecessary.
-// In that case the caller sets based to true, and f expires regardless of its age.
+// If the boolean argument is true, the folder expires regardless of age. This requires that later epochs alone
+// cover the whole retention period.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {

@@ -75,8 +75,8 @@ func (w *world) deletionAllowed(key string, grace time.Duration) bool {
 	})
 }
 
-// TestMergedGo checks that segments that were merged into larger ones are deleted once they are old enough. The
-// database is idle for ten minutes before the commits start.
+// TestMergedGo checks that small archive segments are deleted some time after compaction has merged them into
+// larger ones.
 func TestMergedGo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -122,7 +122,8 @@ func TestKeptWithoutDelete(t *testing.T) {
 	})
 }
 
-// A corrupt manifest does not stop retention in newer folders. Its folder and the older ones are left alone.
+// If one epoch's manifest is corrupt, old archive objects still expire in later epochs. Nothing expires in that
+// epoch or in earlier ones.
 func TestSweepWithCorruptManifest(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nepoch 2 parent 1 branch 1\nraw 2-3\nepoch 3 parent 2 branch 3\nraw 4-5\nsnapshot 5")

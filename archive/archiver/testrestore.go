@@ -19,10 +19,12 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// last is the last successful test restore, possibly under an earlier primary. If a later test finds
-	// damage, the repair snapshot clears the field last.At, so that another test runs soon.
-	last    Proof
-	cleared time.Time     // when a repair snapshot cleared last.At; zero if none did
+	// The most recent successful test restore, possibly under an earlier primary. Its time is zeroed when
+	// damage found by a later test is repaired, so that another test runs soon.
+	last Proof
+	// The cleared field is when damage found by a test restore was repaired. It is zero if no repair awaits a
+	// new test.
+	cleared time.Time
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
 	damaged bool          // a test found damage and no snapshot has been made since
@@ -93,8 +95,8 @@ func (a *Archiver) test(ctx context.Context, d *Database) error {
 	return nil
 }
 
-// recordTestFailure records a failed test restore and returns the error for its caller. Only damage is
-// shown in the archive's status. Other failures, such as an unreachable store, are logged and retried.
+// recordTestFailure handles a failed test restore and returns the error to report. If the archive is damaged,
+// it schedules a repair and shows the error in the status. Other failures are just logged and retried.
 func (a *Archiver) recordTestFailure(ctx context.Context, d *Database, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()

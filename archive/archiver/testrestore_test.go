@@ -54,9 +54,8 @@ func TestNeverTested(t *testing.T) {
 	})
 }
 
-// corruptSnapshot flips a bit in the middle of the newest snapshot and returns the snapshot's key. The
-// archiver's quick restorability check does not notice the damage, because it does not validate an object's
-// pages.
+// corruptSnapshot flips a bit in the middle of the newest snapshot and returns the snapshot's key. Only reading
+// the whole snapshot reveals this damage.
 func (w *world) corruptSnapshot() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})
@@ -102,9 +101,8 @@ func TestFindsWrongByte(t *testing.T) {
 	}
 }
 
-// TestRenewed checks that the archiver periodically re-uploads the archive of an idle database. No object that
-// a restore needs may get older than twice the retention period. The database must stay restorable even while a
-// re-upload is failing.
+// TestRenewed checks that an idle database's archive is uploaded again periodically, so that a bucket rule that
+// deletes old objects cannot destroy it. The database must stay restorable even while such an upload fails.
 func TestRenewed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")
@@ -157,8 +155,8 @@ func TestExpired(t *testing.T) {
 		{0, 0, 1000 * hour, ""},
 		{29 * hour, 300 * hour, 1000 * hour, ""},
 		{31 * hour, 24 * hour, 1000 * hour, "restorability check was at 2026-02-28T05:00:00Z, up to transaction 7; the next has been due since 2026-03-01T05:00:00Z"},
-		// Both verifications of the archive are very old, but the node has been running for only an hour. That
-		// is within the grace period after a start, so there is no error.
+		// The archive was last verified long ago, but the node started only an hour ago, so no error is
+		// reported yet.
 		{1000 * hour, 1000 * hour, hour, ""},
 		{hour, 340 * hour, 1000 * hour, "last successful test restore was at"},
 	} {

@@ -115,11 +115,8 @@ func (a *Archiver) uploadSegment(ctx context.Context, s store.Store, d *Database
 	return nil
 }
 
-// checkParent verifies that a new primary can append segments to what an earlier epoch archived. The error
-// wraps [compose.ErrGap] if that epoch's manifest is unusable or the page size has changed. The caller then
-// uploads a snapshot instead.
-//
-// The check is skipped once the new primary has built or loaded its own manifest.
+// checkParent verifies, before a new primary's first upload, that it can append to what an earlier epoch
+// archived. If the error wraps [compose.ErrGap], the caller must start over with a snapshot.
 func (a *Archiver) checkParent(ctx context.Context, s store.Store, d *Database, pageSize uint32) error {
 	parent, ok := d.folder.pendingParent()
 	if !ok {

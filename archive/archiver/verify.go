@@ -32,8 +32,8 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// Note whether there are transactions to upload. If there are none, flushing proves nothing about the
-	// store, so the archive needs a separate check afterward.
+	// If there is nothing to upload, Flush can succeed even though the archive has been lost. That case needs a
+	// separate check afterward.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {
@@ -58,8 +58,7 @@ func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 // verify checks that the archive can be restored up to goal. If it finds damage, it schedules a repair but does
 // not write to the store itself.
 //
-// The check runs in the caller's goroutine. In the archiver's job queue, it could wait minutes for a snapshot
-// to finish.
+// The check bypasses the archiver's job queue, where a running snapshot might delay it for minutes.
 func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID) error {
 	d, last := a.lastChecked(name)
 	if d == nil {
@@ -86,9 +85,8 @@ func (a *Archiver) verify(ctx context.Context, name string, goal walstream.TXID)
 	return err
 }
 
-// lastChecked looks up a database and returns it with the result of the last successful check of its archive.
-// It adds recently uploaded objects to that result, so that the next check need not open them either. The
-// database is nil if the name is not registered.
+// lastChecked returns the named database, or nil if it is not registered. It also returns the archive objects
+// that a check may trust: those that passed the previous check or were uploaded recently.
 func (a *Archiver) lastChecked(name string) (*Database, checked) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

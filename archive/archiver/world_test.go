@@ -58,7 +58,7 @@ type world struct {
 	committed   walstream.Position // position durable on a quorum; zero means the end of the log
 	opens       int                // how often the database was opened for reading
 	reportsFail bool               // if true, the simulated cluster rejects the archiver's progress reports
-	// decided accumulates every range of expired objects that the archiver has announced it will delete.
+	// Every planned deletion of archive objects that the archiver has reported to the simulated cluster.
 	decided  []Range
 	clockErr error // returned by the archiver's clock check (Config.Agree); non-nil suspends deletions
 

@@ -40,11 +40,11 @@ type Epoch struct {
 	Created  time.Time       `json:"created"`
 	PageSize uint32          `json:"pageSize"`
 
-	// These fields link this epoch's archive to an earlier one. A restore reads the epoch Parent up to
-	// transaction Branch, and continues in this epoch at Branch+1. BranchChecksum is the database checksum at
-	// Branch.
+	// These fields link this epoch's archive to an earlier one. For example, Parent 2 and Branch 7 mean that a
+	// restore reads epoch 2 up to TXID 7, and then continues here. BranchChecksum is the database checksum at
+	// that TXID.
 	//
-	// If Parent is zero, there is no link, and this epoch's archive starts with a snapshot.
+	// If Parent is zero, this epoch's archive starts with a snapshot instead.
 	Parent         walstream.Epoch    `json:"parent"`
 	Branch         walstream.TXID     `json:"branch"`
 	BranchChecksum walstream.Checksum `json:"branchChecksum"`
@@ -53,9 +53,8 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// Left reports whether p is a commit of an earlier epoch that this epoch has discarded. It compares p with
-// e.Start, the position at which this epoch's primary took over. The commit was discarded if it lies beyond
-// that position, or has the same TXID but another checksum. Left returns false if e.Start is zero.
+// The Left method reports whether this epoch started without p, a commit of an earlier epoch. Such a commit was
+// lost in a failover. The result is false if the epoch's start position is unknown.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -107,9 +106,8 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	return e, nil
 }
 
-// Object metadata keys for the primary's display name and the database's file name. These names are stored in
-// the manifest's metadata instead of its JSON, because older lsnode versions reject a manifest that has unknown
-// fields.
+// These constants are the object metadata keys under which epoch.json stores the primary's display name and the
+// database's file name. Older lsnode versions would reject the names as unknown fields in the JSON itself.
 const (
 	metaNode = "lsnode-node-name"
 	metaFile = "lsnode-file-name"

@@ -87,8 +87,7 @@ func TestIsSegment(t *testing.T) {
 	for key, want := range map[string]bool{
 		EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}):      true,
 		EpochFolder("app", 3, false).Key(Segment{LevelSnapshot, 1, 9}): true,
-		// An archive in a local directory uses paths such as "ltx/0/" where S3 uses "0000/". IsSegment accepts
-		// only the S3 form.
+		// This key uses the layout for local directories. IsSegment recognizes only the S3 layout.
 		EpochFolder("app", 3, true).Key(Segment{LevelRaw, 7, 9}): false,
 		// A key with an extra leading directory belongs to another archive and must be rejected.
 		"other/" + EpochFolder("app", 3, false).Key(Segment{LevelRaw, 7, 9}): false,

@@ -14,26 +14,25 @@ import (
 type relation int
 
 const (
-	same  relation = iota // the archive destination's newest state equals the replica's state
-	ahead                 // the archive destination has a later state of the replica's history, or no replica exists yet
-	// behind means that an archive comes from the same cluster as the replica but has nothing newer to offer.
-	// Either it ends before the replica's position, or its last commit was discarded by the cluster.
+	same relation = iota // the archive destination's newest state equals the replica's state
+	// ahead means that the archive is newer than the replica, or that no replica exists yet.
+	ahead
+	// behind means that the archive is older than the replica, although both come from the same cluster. An
+	// archive that ends in commits lost in a failover counts as older.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
 
 // answer is the result of polling one archive destination for its newest state.
 type answer struct {
-	// began is the start time of the poll that this answer describes. It is zero until the destination's first
-	// poll has finished or timed out.
+	// When this poll of the archive started. It is zero if no poll has finished or timed out yet.
 	began time.Time
 	head  restore.Head
-	// unconfirmed is how out of date the result of polling the archive may be. For example, 4s means that
-	// commits archived in the four seconds before the poll may be missing from the result. See
-	// [restore.Trail.Poll].
+	// A poll can miss the newest commits in the archive. The unconfirmed field is the length of that blind
+	// spot, counted back from the start of the poll.
 	unconfirmed time.Duration
-	// continues matters only if the destination holds a Litestream backup. It reports whether that is still the
-	// backup from which the local replica was built, rather than a reinitialized or different one.
+	// The continues field is true if the polled Litestream backup is the one from which the replica was built.
+	// It is ignored for lsnode's own archives.
 	continues bool
 	err       error
 }
@@ -61,9 +60,8 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the archive that was polled is obsolete, given the newest known state of the
-// database. It is obsolete if that state comes from a different cluster, or if the archive's last commit was
-// lost when a later epoch began.
+// superseded reports whether the polled archive is made obsolete by the given newer state of the database. This
+// is so if the two come from different clusters, or if a failover discarded the archive's last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -80,15 +78,13 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the archives from which the replica may be updated, best first. The later
-// ones are fallbacks in case the best cannot be read.
+// candidates returns the indexes of the archives from which the replica may be updated, best first. Archives
+// with an older state from the replica's own cluster are left out.
 //
-// The replica never moves back to an older state of its own cluster. It may switch to an archive with unrelated
-// data, such as another cluster's, in two cases:
-//   - [restore.Head.Compare] ranks the archive as newer than the replica. Of two clusters, the one that started
-//     archiving its latest epoch more recently counts as newer.
-//   - All archives have responded, and all are unrelated to the replica. This happens, for example, when the
-//     operator configures another archive.
+// An archive with unrelated data, such as another cluster's, can qualify in two cases:
+//   - [restore.Head.Compare] ranks it as newer than the replica.
+//   - Every archive has responded with unrelated data, for example because the operator configured a different
+//     archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })
@@ -106,25 +102,20 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 // assessment says how fresh the replica is and which archive destinations have problems, based on the latest
 // poll of each destination.
 type assessment struct {
-	// errs holds an error or nil for each store that holds the archive. Lagging behind the replica counts as an
-	// error only if none of the stores is at the replica's position.
+	// errs holds an error or nil for each archive store. A store that is merely out of date gets no error,
+	// provided that another store matches the replica.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
-	// current says how fresh the replica is: it has every commit that was archived before this time. It is zero
-	// if unknown.
+	// The replica has every commit that was archived before this time. The time is zero if unknown.
 	current time.Time
 }
 
-// assess determines how fresh the replica is, from the latest poll of each store that holds the archive. Call
-// it after updating the replica, and pass the time of the replica's last commit if known.
+// assess determines up to what time the replica is known to have all archived commits. Call it after updating
+// the replica, and pass the time of the replica's last commit if known. The time stays unknown until the
+// replica has caught up.
 //
-// Freshness can be determined only if the replica has caught up. Some store must be at the replica's position,
-// and no store may have an update for it.
-//
-// If all polls succeeded, the replica is as fresh as the stalest poll result.
-//
-// If a poll failed, that store may have newer commits. The replica then counts as fresh only up to its last
-// commit. The reported lag of an idle database therefore grows until every store responds again.
+// An archive store that cannot be polled may hold newer commits. While that lasts, the replica counts as fresh
+// only up to its last commit, even if the database is just idle.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)

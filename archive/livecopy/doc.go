@@ -1,6 +1,6 @@
-// Package livecopy keeps a live, read-only replica of a database at the newest state in an archive. It needs no
-// connection to the cluster that writes the archive, no token and no vote. The archive may be stored in several
-// destinations, such as buckets or directories.
+// Package livecopy keeps a live, read-only replica of a database at the newest state in an archive. It only
+// reads the archive, and neither joins nor contacts the cluster that writes it. The archive may be stored in
+// several destinations, such as buckets or directories.
 //
 // The package repeats these steps:
 //   - Poll all destinations concurrently for their newest state.
@@ -9,23 +9,23 @@
 //   - Download the changed pages in parallel into a temporary file.
 //   - Apply the pages as one transaction in the replica's WAL.
 //
-// Normally only the segments after the replica's position are downloaded. Those segments may not exist: after a
-// gap, on another timeline, or if the replica was stopped for longer than segments are retained. The entire
-// database is then downloaded, and only the pages that differ are applied. Readers see one transaction in both
-// cases. The file is replaced only if the page size has changed.
+// Normally only the transactions after the replica's position are downloaded. The archive may lack them,
+// because it has a gap, is on another timeline, or has deleted them as too old. The entire database is then
+// downloaded, and only the pages that differ are applied. Readers see one transaction in both cases. The file
+// is replaced only if the page size has changed.
 //
 // Invariants:
 //   - Readers see complete archived states, in order, as [apply.Replica] guarantees. They see an earlier state
 //     only if the database itself was rolled back or the archive now holds a different history.
-//   - The replica never moves to a lower epoch of its cluster, nor to commits that its epoch has discarded.
+//   - The replica never moves back to a lower epoch of the same cluster. Once it has followed a failover, it
+//     never applies commits that were lost in that failover.
 //   - [Status] claims that the replica was up to date at some time only if a poll or a commit's timestamp shows
 //     that it was.
-//   - A table holds the checksum of each page of the file, and is rebuilt from the file after an unclean
-//     shutdown. After each transaction, the table is used to verify the entire replica against the checksum in
-//     the archive.
-//   - The position recorded on disk is the replica's actual position or an earlier one on its timeline.
-//     Everything after it can be downloaded again. So only that position, and the cluster and epoch that the
-//     replica follows, need to be durable here.
+//   - After each transaction, the entire replica is verified against the checksum in the archive. This uses a
+//     table of page checksums, which is rebuilt from the file after an unclean shutdown.
+//   - The position saved on disk is the replica's actual position or an earlier one on its timeline.
+//   - Only the saved position, the cluster ID and the epoch need to be durable. Later transactions can be
+//     downloaded again.
 //   - The package never writes to a database that it did not create, or to a former replica that was made
 //     writable.
 //

@@ -73,8 +73,8 @@ func (f *fetched) close() error {
 	return err
 }
 
-// txn returns the downloaded pages as one transaction for the replica. The arguments are the replica's current
-// position and its page checksums. After a full download, the transaction contains only the pages that differ.
+// txn turns the downloaded pages into one transaction that updates the replica. If the entire database was
+// downloaded, pages that the replica already has are left out.
 func (f *fetched) txn(from walstream.Position, table *pagesum.Table) (*walstream.Txn, error) {
 	pages := f.changed
 	if f.allSums != nil {

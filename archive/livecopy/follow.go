@@ -29,15 +29,15 @@ type Place struct {
 type Config struct {
 	Path   string  // path of the replica; required
 	Places []Place // at least one is required
-	// Interval is the delay after a poll that found new data. While polls find nothing, the delay doubles up to
-	// [MaxPauses] times Interval. The default is one second.
+	// Interval is the delay after a poll that found new data. The default is one second. While polls find
+	// nothing, the delay grows exponentially, up to Interval * [MaxPauses].
 	Interval time.Duration
 	Progress func(restore.Progress) // optional; receives the download progress while no replica exists yet
 	Logger   *slog.Logger           // Default: slog.Default()
 }
 
-// ErrBehind means that one of the stores that hold the archive cannot update the replica. The store's data is
-// older than the replica, was discarded by the cluster, or is unrelated to the replica.
+// ErrBehind means that an archive store cannot update the replica, because the store is out of date or holds a
+// different timeline.
 var ErrBehind = restore.ErrBehind
 
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
@@ -55,11 +55,10 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current says how fresh the replica is: it has every commit that was archived before this time. It is zero
-	// if unknown.
+	// Current is a time up to which the replica has every archived commit. It is zero if unknown.
 	//
-	// Current normally advances with each poll once the replica has caught up. An archive store that does not
-	// respond may hold newer commits, so Current then advances no further than the replica's last commit.
+	// While an archive store is unreachable, this time does not advance past the replica's last commit, because
+	// that store may hold newer ones.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
@@ -78,9 +77,9 @@ type PlaceStatus struct {
 // The other methods are safe for concurrent use.
 type Follower struct {
 	cfg Config
-	// timeout is how long a poll may take before its archive destination is reported as unresponsive. grace is
-	// how long Promote waits for a slow destination if another one is available. They equal pollTimeout and
-	// [restore.ShortPatience], except in tests.
+	// The timeout field limits how long a poll may take before its archive store is reported as unresponsive.
+	// The grace field limits how long the final update in Promote waits for a slow store if another is
+	// available. Tests override both.
 	timeout, grace time.Duration
 	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
 	committed time.Time
@@ -164,8 +163,8 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether to keep polling an archive after the first attempts to create a replica from it.
-// It is true if err is nil or may go away with time, as when the database has not been archived yet.
+// worthWaiting reports whether an archive may still deliver the first copy of the database, given the result of
+// the latest attempt. A nil error counts, because the poll may not have finished.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
@@ -203,8 +202,8 @@ func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	p := newPoller(f.cfg.Places, f.timeout)
 	p.start(ctx, l.head())
 	p.awaitAll(ctx, f.grace, func(url string) { f.cfg.Logger.Info("waiting for archive destination", "archive", url) })
-	// Abandoning a slow download is final during a promotion, because each archive store is tried only once. So
-	// give up quickly while another store is left to try, but wait much longer for the last store.
+	// Each archive store gets only one attempt here. Abandon a stalled download quickly while another store
+	// remains, but wait much longer for the last store.
 	usable := candidates(p.answers(), l.head())
 	for n, i := range usable {
 		if p.all[i].stallMax = f.grace; n == len(usable)-1 {
@@ -249,9 +248,8 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// evaluate returns how fresh the replica is and which archive destinations have problems. It extends the result
-// of assess, which considers only the polls. A destination also gets an error if the last update from it
-// failed, or if the replica's content does not match its checksum.
+// evaluate returns how fresh the replica is, and an error or nil for each archive store. The errors cover
+// failed polls, failed updates and a corrupt replica.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()
@@ -286,9 +284,8 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// Record how fresh the replica is. If all archive stores responded, the new time is authoritative and
-		// replaces the old one. Otherwise it is only a cautious estimate, which must not move the time
-		// backward.
+		// Update the time up to which the replica is known to be fresh. If an archive store did not respond,
+		// s.current is only a low estimate, so do not move the time backward.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

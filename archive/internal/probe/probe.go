@@ -5,11 +5,10 @@
 // so only its last one has to be guessed. The cost depends on the commit rate and not on the size of the
 // directory, and writers need not cooperate.
 //
-// If a probe finds nothing, a new segment may still exist, because it may be longer than any guess. A later
-// probe can settle the question. For example, a reader has all segments up to transaction 10, and probes for
-// "11-12" at noon without success. A second later, "11-12" exists. So the next segment did not exist at noon,
-// and neither did any later one, because segments are published in order. The reader now knows that it was up
-// to date at noon.
+// A probe that finds nothing does not prove that the reader is up to date, because the next segment may be
+// longer than any guess. The proof can come later, when the reader learns the segment's real name. If the
+// failed probe tried that name, the segment did not exist yet. Segments are published in order, so the reader
+// was up to date at the time of that probe.
 package probe
 
 import (
@@ -21,13 +20,13 @@ import (
 )
 
 const (
-	// MaxIdle is how long after the last new segment a reader keeps guessing the names of further segments.
-	// After that time, each poll lists the directory instead, which confirms that no segment was missed.
+	// MaxIdle is how long a reader may go without finding a new segment before it falls back to listing the
+	// directory. A listing confirms that nothing was missed.
 	MaxIdle = 10 * time.Second
 	// maxSteps limits the number of consecutive segments that one poll looks for.
 	maxSteps = 100
-	// entriesPerGuess estimates the cost of testing whether one guessed file name exists. The test costs about
-	// as much as listing this many directory entries.
+	// entriesPerGuess is how many directory entries can be listed for about the cost of checking whether one
+	// file exists.
 	entriesPerGuess = 4
 )
 
@@ -45,7 +44,8 @@ type Request struct {
 	Prefix string // the directory, with a trailing "/"
 	// Last is the key of the newest segment that the caller already knows about.
 	Last string
-	// Guesses is how many candidate keys are tried to find one new segment.
+	// Guesses is how many possible names of the next segment file are checked for existence, as an alternative
+	// to listing the directory.
 	Guesses int
 	// Next guesses the key of the segment that follows the given one. A key includes the segment's last
 	// transaction, which is not known in advance, so Next returns several candidates in ascending order.
@@ -62,30 +62,28 @@ type Tail struct {
 
 	grew     time.Time // when a poll last found a new segment
 	complete time.Time // the reader has seen every segment that existed at this time
-	// modified is the directory's modification time when Find last found a new segment or noticed a change. A
-	// different time means that the directory has changed again.
+	// The directory's modification time as of the last change that this reader noticed.
 	modified time.Time
-	// missed holds the file names that were tried in the last unsuccessful attempt to guess the next segment's
-	// name.
-	missed   []string
-	missedAt time.Time // start time of the last existence check that found none of the guessed segment keys
+	// The missed field holds file names at which the next segment was sought in vain. If one of them appears
+	// later, the reader was up to date at the time of that search.
+	missed []string
+	// missedAt is when the last unsuccessful search for the next segment file began.
+	missedAt time.Time
 }
 
 type contextKey struct{}
 
-// Allow returns a context that permits a store to skip listing the directory r.Prefix. The store may instead
-// find new segments by trying likely file names, with [Tail.Find].
+// Allow returns a context that lets a store find new segments with [Tail.Find] instead of listing the directory
+// r.Prefix.
 //
-// The permission travels in a context because an optional interface would be hidden by stores that wrap other
-// stores.
+// A context is used because it also reaches a store that is wrapped by another store.
 func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	t.request = r
 	return context.WithValue(ctx, contextKey{}, t)
 }
 
-// From tells a store whether it may guess the names of new segments instead of listing the directory prefix. If
-// the caller has permitted that with [Tail.Allow], From returns the state to use for guessing. Otherwise it
-// returns nil.
+// From returns the Tail that [Tail.Allow] attached to ctx for the given directory. If it returns nil, the store
+// must list the directory.
 func From(ctx context.Context, prefix string) *Tail {
 	if t, ok := ctx.Value(contextKey{}).(*Tail); ok && t.request.Prefix == prefix {
 		return t
@@ -93,11 +91,11 @@ func From(ctx context.Context, prefix string) *Tail {
 	return nil
 }
 
-// Find looks for new segments in d by testing whether files with likely names exist. It returns the newest
-// segment that was already known, followed by the new ones.
+// Find looks for new segment files in d by guessing their names. The result starts with Request.Last, followed
+// by the new segments. If ok is false and err is nil, the caller must list the directory instead.
 //
-// The caller passes the approximate number of files in d, so that Find can tell whether a listing would be
-// cheaper. If ok is false and err is nil, the caller must list the directory instead.
+// The entries argument is the approximate number of files in d. Find uses it to decide whether a listing is
+// cheaper.
 func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err error) {
 	if time.Since(t.grew) >= MaxIdle || t.request.Guesses > entries/entriesPerGuess {
 		return nil, false, nil
@@ -129,8 +127,8 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The directory has changed, but trying likely file names found no new segment. There may be one with
-		// an unexpected name, so have the caller list the directory.
+		// The directory has changed, yet no new segment was found. Return false, so that the caller does a full
+		// listing.
 		t.modified = before
 		return nil, false, nil
 	}
@@ -138,10 +136,11 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 	return found, true, nil
 }
 
-// Finish ends one poll of the directory for new segments. It returns a time before which no segment was missed.
+// Finish ends one poll of the directory. The reader has seen every segment that was published before the
+// returned time.
 //
-// The caller passes the poll's start time, whether the poll found new transactions, and whether the caller
-// listed the directory itself. After a listing, the result is the poll's start time.
+// The arguments are the poll's start time, whether it found new transactions, and whether it is known to have
+// used a full listing.
 func (t *Tail) Finish(began time.Time, grew, listed bool) (complete time.Time) {
 	if grew {
 		t.grew = time.Now()

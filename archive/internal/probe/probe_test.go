@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// fakeDir is a directory of segments whose keys are their last TXIDs. Its modification time has a resolution of
-// one second.
+// fakeDir simulates a directory of segment files, each named after its last TXID. The directory's modification
+// time is truncated to whole seconds.
 type fakeDir struct {
 	ends      []int
 	published []time.Time
@@ -37,9 +37,8 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 	return nil, nil
 }
 
-// A reader that finds new segments by guessing their file names must never wrongly claim to be up to date as of
-// some time. This must hold even if a segment has an unexpected name and the directory's modification time does
-// not change. The claimed time must also stay reasonably close to the present.
+// TestCompleteOnlyOnEvidence polls a growing directory with a Tail. After each poll, the reader must have seen
+// every file published before the time that Finish returns. That time must also be recent.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guesses, seed, polls = 8, 1, 2000
@@ -57,8 +56,8 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
 				for range 1 + rng.IntN(2) {
-					// Sometimes add a segment with so many transactions that its name cannot be guessed. Only a
-					// directory listing finds it.
+					// A segment's file name depends on its length. Occasionally exceed the longest length that
+					// the reader tries, so that only a directory listing finds the file.
 					d.add(1 + rng.IntN(guesses+1))
 				}
 			}
