@@ -19,9 +19,10 @@ func (n *Node) RestartApp(ctx context.Context, req api.RestartApp, report func(a
 	return n.deployer.Run(ctx, req, report)
 }
 
-// recordHandover notes in the data directory that this node gave up the primary role in order to shut down. The
-// node may come back with a new application release whose migration must run on the primary. The note then
-// allows it to take the role back; see [once.Reclaimer].
+// recordHandover notes in the data directory that this node gave up the primary role in order to shut down.
+//
+// The shutdown may be for an upgrade of the application on this host. The note lets the restarted node become
+// primary again and run the upgrade's migration; see [once.Reclaimer].
 func (n *Node) recordHandover() {
 	if err := once.RecordHandover(n.cfg.DataDir, n.cluster.ID(), n.cluster.State().Primary.Epoch); err != nil {
 		n.log.Warn("cannot record the handover; after the restart, lsnode once will not take the primary role back", "error", err)
@@ -32,11 +33,11 @@ func (n *Node) recordHandover() {
 // supervises (--exec).
 type execOnceHost struct{ onceHost }
 
-// Term returns this node's epoch as primary, and a channel that is closed when it stops being primary.
+// Term returns the epoch in which this node is primary, and a channel that is closed when the node loses that
+// role.
 //
-// The ok result reports whether a run-once task, such as a migration, may start here. The node must be primary
-// with writable databases. If the application is restarted at each promotion, that restart must be over,
-// because it would interrupt the task.
+// The ok result is true if a task such as a migration may start now. That requires writable databases, and no
+// pending restart of the application for this epoch, which would interrupt the task.
 func (h execOnceHost) Term() (epoch uint64, over <-chan struct{}, ok bool) {
 	epoch, over, ok = h.onceHost.Term()
 	return epoch, over, ok && h.app.CanWrite(epoch)

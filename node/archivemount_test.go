@@ -81,8 +81,8 @@ func TestArchiveNotMountedAfterSwitchover(t *testing.T) {
 	dbtest.Must(t, os.Rename(k.dir+"-disk", k.dir))
 }
 
-// After the archive's disk is replaced by an empty one, an ordinary snapshot fails with an error that suggests
-// --new-disk. With that option the node archives to the new disk, whether or not it was restarted in between.
+// After the archive's disk is replaced by an empty one, snapshots fail until the operator passes --new-disk.
+// The test replaces the disk twice: with the node running, and with the node stopped.
 func TestArchiveOnNewDisk(t *testing.T) {
 	t.Parallel()
 	k := newTestArchive(t)

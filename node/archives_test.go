@@ -96,9 +96,8 @@ func TestTwoDestinations(t *testing.T) {
 	a.wantArchived(strings.Join(committed[:len(committed)-1], " "))
 }
 
-// A rotation of the cluster token waits for an archive destination that is unavailable. Each destination stores
-// a proof of ownership that is derived from the token. If the rotation skipped one, the cluster could not prove
-// with the new token that it owns that destination.
+// A rotation of the cluster token waits for an unavailable archive destination. The rotation must update every
+// destination, or the cluster could not prove with its new token that it owns them.
 func TestRotationWaitsForAllDestinations(t *testing.T) {
 	t.Parallel()
 	a := newTestArchive(t)
@@ -132,9 +131,8 @@ func TestRotationWaitsForAllDestinations(t *testing.T) {
 	}
 }
 
-// A cluster with two archive destinations is restored from the one with the newer data. If one destination is
-// unavailable, the other is used. Afterward, both destinations must record the same minimum epoch, which locks
-// out writers from the old cluster.
+// A cluster that is restored from two archive destinations uses the newest data that it can read. Afterward,
+// both destinations must lock out the epochs from before the restore.
 //
 // The restore fails if the only readable destination is empty, or if a destination belongs to another cluster.
 func TestBootstrapFromDestinations(t *testing.T) {

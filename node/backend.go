@@ -105,8 +105,7 @@ func (n *Node) Ready() error {
 }
 
 // notCreated reports whether, as far as this node knows, no application has created the database yet. A
-// follower concludes this only while it knows a primary, and only if the database is missing from both its
-// transaction log and the cluster state.
+// follower that knows no primary cannot tell, and returns false.
 func (n *Node) notCreated(d *database.Database) bool {
 	if n.roles.Current() == cluster.RolePrimary {
 		return d.Progress.NotCreated()

@@ -23,12 +23,12 @@ import (
 // advanceConcurrency is the maximum number of databases that Advance processes concurrently.
 const advanceConcurrency = 4
 
-// Positions implements [cluster.Data]. It reports to a candidate for primary how far this node has each
-// database on disk. It first makes the node reject all further data from lower epochs, and flushes the
-// transaction log.
+// Positions implements [cluster.Data]. It tells a candidate for primary the position of each database's last
+// durable commit on this node. Before responding, the node starts to reject data from primaries older than the
+// candidate.
 //
-// The line argument is the cluster's history of epochs. Commits outside that history were lost in a failover
-// and do not count. A database with no other commits is omitted.
+// Commits that were lost in an earlier failover do not count. A database is omitted if none of its commits
+// count.
 func (n *Node) Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error) {
 	n.shared.Gate.Promise(walstream.Epoch(epoch))
 	if err := n.shared.TXLog.Sync(ctx); err != nil {
@@ -85,9 +85,8 @@ func (n *Node) Advance(ctx context.Context, epoch uint64, line state.Line,
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	// A database is lost if it cannot be recovered from any reachable node. If only some are lost, the
-	// promotion continues without them. If all are lost and a node is down, fail this attempt: that node may
-	// have the data.
+	// If no database could be recovered and a node is down, fail the promotion: that node may have the data.
+	// The loss of only some databases does not block the promotion, so that the rest stay available.
 	if lost > 0 && lost == len(starts) && !n.others.AllAlive() {
 		return nil, database.ErrLost
 	}
@@ -102,17 +101,15 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 	haveTarget := n.shared.TXLog.Last(d.Name) == goal
 	soleVoter := n.cluster.SoleVoter()
 	if soleVoter && haveTarget && line.Newest() >= n.cluster.State().Recovered {
-		// This node is the only voter, so no other node can have been primary. Anything that the application
-		// wrote while lsnode was down is therefore valid. Just open the file, if it exists, and leave it
-		// writable. Its new commits are appended to the log.
+		// This node is the only voter, so no other node can have been primary. Whatever the application wrote
+		// while lsnode was down is therefore valid, and the file can stay writable.
 		//
-		// The first primary after "lsnode recover" cannot trust its file in this way, because it may have been
-		// a follower until the recovery.
+		// The condition above excludes the first promotion after "lsnode recover", because the node may have
+		// been a follower until then.
 		return d.OpenIfExists(ctx)
 	}
-	// The database file may hold commits that never reached the log, and it is not always possible to verify
-	// them. Keeping unverified data is a last resort, for when no other reachable node has a replica. It is an
-	// option only if the log is already at the target position.
+	// The database file may hold unlogged commits whose integrity cannot be verified. Keep them only as a last
+	// resort: if this node needs no commits from other nodes, and no reachable node has a replica.
 	var noOtherReplica func(context.Context) bool
 	if haveTarget {
 		noOtherReplica = func(ctx context.Context) bool { return !n.others.AnyHasReplica(ctx, d.Name) }
@@ -144,11 +141,11 @@ func (n *Node) advance(ctx context.Context, d *database.Database, epoch walstrea
 // errBeyondRepair is the error of fetchTarget when it has no node to fetch or repair a database from.
 var errBeyondRepair = errors.New("the database file does not match its log, and none of the nodes that responded can repair it")
 
-// fetchTarget fetches the transactions that a database needs to reach the target position. The target lists the
-// voters that have those transactions, and fetchTarget tries each in turn until one succeeds.
+// fetchTarget fetches the transactions that a database needs to reach the target position. It tries each voter
+// that has them, until one succeeds.
 //
-// If repair is set, fetchTarget first repairs the database file. The list can include this node, in which case
-// the data for the repair comes from the local transaction log.
+// If repair is true, it first repairs the database file, using another voter's data or this node's own
+// transaction log.
 func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch walstream.Epoch, line state.Line,
 	target promote.Target, repair bool) error {
 	err := errBeyondRepair
@@ -158,8 +155,8 @@ func (n *Node) fetchTarget(ctx context.Context, d *database.Database, epoch wals
 			err = n.vote.Fetch(ctx, d, epoch, line, target, &repair)
 		case from != n.cluster.Self():
 			err = n.fetchFrom(ctx, d, epoch, line, target, from, &repair)
-			// The other node has the commits and is alive, but refuses to send them. Unless it is merely busy,
-			// return a SourceError. The cluster then tries to make that node primary instead of this one.
+			// If a node refuses to send the missing commits, return a SourceError, so that the cluster tries to
+			// make that node primary instead. A "busy" response does not count as a refusal.
 			if refused := new(pull.RemoteError); errors.As(err, &refused) && !errors.Is(err, pull.ErrBusy) {
 				err = &cluster.SourceError{Node: from, Err: err}
 			}
@@ -198,9 +195,9 @@ func (n *Node) CaughtUp(id string) bool {
 		return false
 	}
 	if id == n.cluster.Self() {
-		// If at most two hosts vote, a membership change can leave this node as the only voter. An only voter
-		// trusts its database files after a restart, even over its log. So in such a small cluster, this node
-		// counts as caught up only after it has flushed those files to disk.
+		// With at most two voting hosts, a membership change can leave this node as the only voter. It would
+		// then restart from its database files instead of its log, so MayBeSole first flushes those files to
+		// disk.
 		return len(n.cluster.VotingHosts()) > 2 || n.confirmer.MayBeSole()
 	}
 	return n.heartbeats.CaughtUp(id)

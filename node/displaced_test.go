@@ -105,9 +105,10 @@ with open(sys.argv[1], 'r+b') as f:
     f.seek(at)
     f.write(sys.argv[3].encode())`
 
-// pageChanged corrupts a page in the primary's database file, bypassing SQLite. The node must notice this
-// promptly and give up the primary role, and every node must end up with the correct page. In one case, an
-// intact copy of the page in the WAL hides the damage from readers.
+// pageChanged tests recovery from a corrupted page in the primary's database file. The primary must promptly
+// give up its role, and every node must end up with the correct page.
+//
+// This must work even if readers see no damage because the WAL holds an intact copy of the page.
 func pageChanged(t *testing.T, w *trio) {
 	const read, copied = "BEGIN; SELECT count(*) FROM d;", "; PRAGMA wal_checkpoint(TRUNCATE)"
 	dbtest.SQLite(t, w.primary().path, "CREATE TABLE d(a)")
@@ -124,8 +125,8 @@ func pageChanged(t *testing.T, w *trio) {
 		{"below the WAL", func(path, update string, one, two *dbtest.Application) {
 			one.Run(read) // this reader prevents any checkpoint
 			dbtest.SQLite(t, path, update)
-			// Start a read transaction right after the update. While it is open, a checkpoint can copy the
-			// update to the database file, but no later commit.
+			// This reader stops the checkpoint below from going past the update. The updated page then ends up
+			// in both the database file and the WAL.
 			two.Run(read)
 			one.Run("COMMIT;")
 			one.Insert(0)

@@ -133,8 +133,10 @@ func Start(ctx context.Context, cfg Config) (*Running, error) {
 }
 
 // Stop stops the node and returns its exit error. A primary first tries to hand its role to another node so
-// that no commit is lost. Unless the node is the only voter, Stop makes the databases read-only; the error
-// names any database for which that failed.
+// that no commit is lost.
+//
+// Stop makes the databases read-only, and the error names any for which that failed. A cluster's only voter
+// leaves them writable, because no other node can become primary.
 func (r *Running) Stop() error {
 	r.stop()
 	<-r.done

@@ -20,8 +20,8 @@ type httpEndpoints struct {
 	Logger *slog.Logger   // must be set before any method is called
 	Access api.Access
 
-	// anyPort is the listener that is opened early, to learn the port, if the configured port is 0. It is nil
-	// for a fixed port and once serving starts.
+	// anyPort holds the HTTP listener from startup until serving begins, if the configured port is 0. Listening
+	// that early lets the node learn its actual port and advertise it.
 	anyPort net.Listener
 	cert    *api.Certificate // nil for plain HTTP
 
@@ -98,8 +98,8 @@ func (h *httpEndpoints) loadTokens(files httpTokenFiles) error {
 	return nil
 }
 
-// publish runs the change callback on the description of the API endpoint. If the description has changed and
-// includes an address, publish writes it to the data directory, where local clients look up the API.
+// publish updates the file in the data directory that tells local clients how to reach the HTTP API. The
+// callback edits the file's contents. Nothing is written until the API's address is known.
 func (h *httpEndpoints) publish(change func(*api.Endpoint)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

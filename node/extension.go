@@ -15,11 +15,11 @@ import (
 // returns a bookmark that identifies the last of them. The last argument is a timestamp taken before the
 // caller's commit.
 //
-// If the database was made read-only at any point after that timestamp, a failover may have lost the commit, so
-// Confirm fails.
+// Confirm fails if the database has been read-only since that timestamp, because a failover may have lost the
+// commit.
 //
-// A switchover can prove that every commit is on a quorum. After such a switchover, Confirm succeeds until this
-// node becomes primary again.
+// The exception is a switchover that is known to have put the commit on a quorum. The node remembers such a
+// switchover until it becomes primary again.
 func (n *Node) Confirm(ctx context.Context, name string, begun int64) (string, error) {
 	tick := time.NewTicker(databasePollInterval)
 	defer tick.Stop()

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// A follower forwards an operator's request, such as verify, to the primary if the client is authorized and
-// sets Forward. It does not forward a sync request.
+// A follower forwards a verify request to the primary if an authorized client asks for forwarding. It does not
+// forward a call to Client.Sync.
 func followerForwards(t *testing.T, w *trio) {
 	w.waitStable()
 	primary := w.primary()

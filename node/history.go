@@ -83,8 +83,8 @@ const reportTimeout = 5 * time.Second
 func (n *Node) History(context.Context) api.History {
 	s, h := n.cluster.State(), api.History{Failovers: []api.Failover{}}
 	for _, f := range s.Failovers {
-		// The record lacks the old primary's name if that node had already been removed from the cluster. Try
-		// to look the name up by its ID.
+		// The old primary's name is missing if that node was removed before the failover. NameOf may still find
+		// the name in the record of another failover.
 		f.WasName = cmp.Or(f.WasName, s.NameOf(f.Was))
 		h.Failovers = append(h.Failovers, status.Failover(f))
 	}

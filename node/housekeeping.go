@@ -49,13 +49,11 @@ func (n *Node) housekeeping(ctx context.Context) error {
 
 // trimLog drops the oldest transactions to keep the transaction log within its size limit.
 //
-// Old transactions let a node catch up after an absence; a node that returns after they were dropped is
-// repaired page by page. Dropping transactions that are not archived yet leaves a gap in the archive, which
-// then continues from a snapshot.
+// A node that still needs the dropped transactions is repaired page by page instead. An archive that still
+// needs them gets a gap, and continues from a snapshot.
 //
-// After a power loss, replicas are recovered from the log, and if all hosts lost power no other node can help.
-// The replicas are therefore synced to disk before trimming. If that sync fails, the log is trimmed anyway,
-// because the disk may be full.
+// Until a replica is flushed to disk, it needs the log to recover from a power loss. So trimLog flushes the
+// replicas first. If that fails, it trims anyway, because the disk may be full.
 func (n *Node) trimLog(ctx context.Context) {
 	if n.shared.TXLog.Exceeds(n.cfg.LogBytes) {
 		n.databases.SyncReplicas(ctx)

@@ -24,9 +24,8 @@ type founders struct {
 	nodes   []*Running
 }
 
-// startFounders starts one host per element of rows. Each host gets a copy of a database whose only row has
-// the value 1. If rows[i] is not 1, host i's copy gets a second row with that value, so that its file
-// differs.
+// startFounders starts one host for each given number, each with its own database file. Hosts with the number 1
+// get identical files. Any other number is inserted as an extra row, which makes that host's file differ.
 func startFounders(t *testing.T, rows ...int) *founders {
 	if testing.Short() {
 		t.Skip("starts real nodes")
@@ -112,8 +111,8 @@ func (f *founders) awaitConflict() {
 	}
 }
 
-// choose selects host i's database file for the cluster by switching over to that host. It checks that every
-// host then has the given rows, and that the given number of files were renamed to *.replaced-*.
+// choose resolves a conflict between the hosts' initial database files by making host i primary, so that its
+// file wins. It then checks the rows on every host, and how many losing files were renamed to *.replaced-*.
 func (f *founders) choose(i int, rows string, renamed int) {
 	f.t.Helper()
 	client, err := api.LocalClient(f.configs[0].DataDir)

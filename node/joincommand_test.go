@@ -23,8 +23,8 @@ func TestJoinCommand(t *testing.T) {
 			"lsnode join --name n2 --data-dir /var/lib/lsnode --token-file cluster.token --peers 10.0.0.1:7400 --db 'app=/srv/my app/app.db'"},
 		{joinCommandLine{"127.0.0.1:7400", "127.0.0.1:7480", db, &config.Config{DataDir: "/tmp/d1", Archive: "file:///tmp/a"}, free},
 			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:7400 --listen 127.0.0.1:7401 --http 127.0.0.1:7482 --archive file:///tmp/a"},
-		// The node listens on loopback, so the join command is for a second node on its host. The command must
-		// skip ports that are in use, and use different ports for --listen and --http.
+		// For a node that listens on loopback, the suggested "lsnode join" command starts a second node on the
+		// same host. That node needs two different free ports.
 		{joinCommandLine{"127.0.0.1:8000", "127.0.0.1:8001", db, &config.Config{DataDir: "/tmp/d1", Timing: "lan"}, free},
 			"lsnode join --name n2 --data-dir /tmp/d1-n2 --token-file /tmp/d1/cluster.token --peers 127.0.0.1:8000 --listen 127.0.0.1:8002 --http 127.0.0.1:8003 --timing lan"},
 		// The join command repeats this node's archive, timing and NATS settings, but omits the NATS password.

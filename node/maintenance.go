@@ -80,13 +80,10 @@ func (n *Node) Register(ctx context.Context, name, path string) (err error) {
 	return n.awaitCaptured(ctx, r, name, path)
 }
 
-// reregister resumes replication of a database that was unregistered. Replication continues from the database's
-// existing transaction log. If applications changed the file in the meantime, their changes count as new
-// commits.
+// reregister resumes replication of a database that was unregistered. Changes that applications made to the
+// file in the meantime count as new commits.
 //
-// It passes epoch 0 to AddDatabase, which then only registers the name. Passing the current epoch would declare
-// that the database starts empty in this epoch. That would invalidate the earlier commits, and with them the
-// existing replicas.
+// Passing epoch 0 to AddDatabase keeps the database's history, so that existing replicas stay valid.
 func (n *Node) reregister(ctx context.Context, name string) error {
 	if d := n.databases.Peek(name); d != nil {
 		if err := d.AcceptCurrentFile(ctx); err != nil {

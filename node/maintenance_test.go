@@ -116,8 +116,8 @@ func registerWhileRunning(t *testing.T, w *trio) {
 	w.awaitOnAll("the next row", "more", func(db api.Database) bool { return db.TXID > before })
 	w.wantEqualRows(paths)
 
-	// Unregister the database, make the primary's file writable, and switch to another primary. Registering the
-	// database there must fail until the writable file on the old primary is deleted.
+	// A new primary must refuse to register a database while the old primary has a writable copy, which
+	// applications may be using. Deleting that copy lets the registration succeed.
 	dbtest.Must(t, c.Unregister(ctx, "more", wait))
 	dbtest.Must(t, apply.Release(ctx, file))
 	_, err := c.Switchover(ctx, "", wait)
@@ -163,8 +163,8 @@ func reseedFollower(t *testing.T, w *trio) {
 	primary := w.primary()
 	follower := w.others(primary)[0]
 	c := w.client(primary)
-	// Use a separate process to damage the file. The nodes run inside the test process, which would lose its
-	// SQLite locks on the file if it opened and closed the file itself.
+	// Checkpoint the replica, then flip a bit in its file from a separate process. The nodes run inside the
+	// test process, so closing the file here would drop their SQLite locks.
 	dbtest.SQLite(t, follower.path, "PRAGMA wal_checkpoint(PASSIVE)")
 	dbtest.Run(t, "python3", "-c", "import sys\nf=open(sys.argv[1],'r+b');f.seek(4096+4000);b=f.read(1);f.seek(4096+4000);f.write(bytes([b[0]^0x40]))", follower.path)
 	for range 2 { // the second reseed runs on an undamaged replica

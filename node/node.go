@@ -44,16 +44,16 @@ type Node struct {
 	shared     *dbfile.Shared
 
 	stopStarted atomic.Pointer[time.Time] // when shutdown started; nil before that
-	// reclaimed is true once this node has asked for the primary role back after a restart. It does that to run
-	// the migration of a newly deployed release, and it asks only once.
+	// reclaimed is set when this node, after a restart, asks to become primary again so that it can run a
+	// migration. The flag limits the node to one such request.
 	reclaimed     atomic.Bool
 	promoteFailed chan struct{} // signaled when the promote hook has failed
 
 	stream   *replication.Link
 	follower *replication.Follower
 	roles    *role.Roles // the node's current role
-	// handedOver is true if this node's last term as primary ended in a handover that is known to have left
-	// every commit on a quorum.
+	// handedOver is true if this node last gave up the primary role in a switchover, and a quorum is known to
+	// have all its commits.
 	handedOver atomic.Bool
 
 	dirty     *status.DirtySet

@@ -91,11 +91,11 @@ func (h onceHost) refusalReason(db string) string {
 	return ""
 }
 
-// SyncBookmark waits until a database's commits are durable on a quorum, and returns a string that identifies
-// the last commit. For a newly created database, it first waits for replication to start.
+// SyncBookmark waits until a database's commits are durable on a quorum, and returns the ID of the last commit.
+// If replication of the database has not started yet, it waits for that too.
 //
-// It returns an error that wraps [api.ErrRefused] if the database's file cannot be replicated. It returns "" if
-// the database is unknown, or its file is missing or empty.
+// It returns "" if there is nothing to replicate: the name is unknown, or the file is missing or empty. If the
+// file cannot be replicated, the error wraps [api.ErrRefused].
 func (h onceHost) SyncBookmark(ctx context.Context, db string) (string, error) {
 	wait, cancel := context.WithTimeout(ctx, captureTimeout)
 	defer cancel()

@@ -14,9 +14,10 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// "lsnode once" runs its command only once, even with more than state.MaxTaskDatabases databases and a file
-// that is not a database. When a second host is told that the command is done, its replicas already have the
-// command's changes.
+// "lsnode once" works when there are too many databases to record a position for each (state.MaxTaskDatabases).
+// A stray file in the database directory does not block the command.
+//
+// By the time a second host is told that the command is done, its replicas have the command's changes.
 func TestOnceForManyTenants(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{Name: "n1", DataDir: filepath.Join(dir, "n1"), DBDir: filepath.Join(dir, "db1"), AuditInterval: -1, Timing: "wan"}
@@ -69,8 +70,8 @@ func TestOnceForManyTenants(t *testing.T) {
 		t.Fatal(err)
 	}
 	dbtest.Must(t, at(replica).Once(t.Context(), ask, func(step api.OnceStep) error {
-		// The first node has already run the "lsnode once" command. The second node responds with
-		// api.OnceWaiting until it learns of that, so ignore those responses.
+		// The second node may not know yet that the command has finished, and may tell the client to wait.
+		// Ignore those responses.
 		if step.Step != api.OnceWaiting {
 			told = append(told, step.Step)
 		}

@@ -178,9 +178,8 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated starts replicating a new database file that reuses the name of a database that was removed
-// from the cluster. It watches for the old file to disappear and a new one to appear. If another node may still
-// have a replica of the old database, it only logs a warning.
+// registerRecreated resumes replication of an unregistered database if its file has been deleted and then
+// created again. If another node may still have a replica of the deleted file, it only logs a warning.
 //
 // Between calls, the vacant map remembers the names whose file has disappeared.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
@@ -194,9 +193,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 		}
 		delete(vacant, name)
 		path, _ := n.registry.Lookup(name)
-		// A file has reappeared under the old name, but someone may just have moved the old database away and
-		// back. "lsnode release" marks the files that it makes writable, so a file with that mark is not new.
-		// Skip it.
+		// Skip a file that carries the mark of "lsnode release". It is not a new database, but a former
+		// replica, probably moved away and back.
 		if _, released := apply.Ordinary(ctx, path, n.cfg.Embedded); released {
 			continue
 		}
@@ -212,7 +210,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	}
 }
 
-// errOldReplicas is the reason for not replicating a new file that reuses the name of a removed database.
+// errOldReplicas indicates that a new database cannot reuse a name, because other nodes may still have replicas
+// of an earlier database with that name.
 var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
 // endTerm makes all databases read-only at the end of this node's term as primary. It does nothing if this node
@@ -278,9 +277,8 @@ func (n *Node) Handover(ctx context.Context, target string) (err error) {
 	if err := h.Fence(ctx, true); err != nil {
 		return err
 	}
-	// This node and the next primary now both have every commit. With at most three voters the two form a
-	// quorum, so no failover can lose those commits. Record that, so that clients still waiting for
-	// confirmation of a commit can get it.
+	// This node and its successor now both have every commit. With at most three voters, two nodes are a
+	// quorum, so clients that are still waiting can be told that their commits are safe.
 	n.handedOver.Store(len(n.cluster.Voters()) <= 3)
 	return nil
 }

@@ -65,8 +65,8 @@ func (n *Node) reload(next Config) {
 	n.log.Info("reloaded the configuration", "databases_added", added, "archive_policy_changed", archive)
 }
 
-// copyReloaded copies the current values of the reloadable settings into cfg, so that they still apply if
-// the node is dropped from the cluster and joins again.
+// copyReloaded copies the settings that can change at run time into cfg. A node that rejoins its cluster is
+// rebuilt from cfg, and would otherwise revert to its startup settings.
 func (n *Node) copyReloaded(cfg *Config) {
 	n.app.CopySettings(cfg)
 	cfg.ChangesTo = n.feeds.Receivers()

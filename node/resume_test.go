@@ -13,8 +13,7 @@ import (
 )
 
 // A database that is unregistered and registered again keeps its history, so that existing replicas remain
-// valid. The test unregisters the database in the primary's first term and registers it in the second. In the
-// third term, a commit from the first term must still count as part of the database's history.
+// valid. The test restarts the node after each step, so that the history has to carry over into new epochs.
 func TestRegisteredAgainContinuesLine(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -95,8 +95,8 @@ func TestRollbackWithASlowStore(t *testing.T) {
 	close(stop)
 	<-stopped
 	undo()
-	// The test's slow store holds each upload until this counter has risen by two. The writer has stopped, so
-	// raise the counter by hand to let a pending upload finish.
+	// In this test, each upload to the archive waits for two more commits. The writer has stopped, so fake two
+	// commits to let a pending upload finish.
 	commits.Add(2)
 	dbtest.Must(t, err)
 	left, err := walstream.ParseTXID(back.From)

@@ -51,9 +51,8 @@ func TestRunningClusterIsNotBootstrappedAgain(t *testing.T) {
 	}
 }
 
-// A node that is given a token, but no peers and no archive, cannot check whether that token's cluster is
-// already running. The node says so in its log when it bootstraps. A node that generates its own token logs no
-// such message.
+// A node that bootstraps with a supplied token logs that a cluster with the same token might already exist.
+// Without peers or an archive, the node cannot check. A node that generates its own token logs no such message.
 func TestUncheckedBootstrapIsLogged(t *testing.T) {
 	t.Parallel()
 	for _, token := range []string{"", secure.NewToken().Reveal()} {

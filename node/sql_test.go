@@ -32,7 +32,8 @@ func TestSQLAtOlderPrimary(t *testing.T) {
 	}
 }
 
-// startSQLPrimary starts a primary with the database app. Its SQL worker starts when the shell script has run.
+// startSQLPrimary starts a primary with one database, named "app". The given shell script runs before the
+// node's SQL worker process starts, so that a test can delay the worker.
 func startSQLPrimary(t *testing.T, script string) (n *Node, path string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -44,7 +45,8 @@ func startSQLPrimary(t *testing.T, script string) (n *Node, path string) {
 	return r.node.Load(), path
 }
 
-// A read's bookmark includes a commit that was made after the request arrived, because the read sees it.
+// The response to an SQL query carries a bookmark, which identifies the last commit that the query could see.
+// It must cover even a commit made between the request's arrival and its execution.
 func TestSQLBookmarkCoversRead(t *testing.T) {
 	gate := filepath.Join(t.TempDir(), "gate")
 	dbtest.Must(t, syscall.Mkfifo(gate, 0o600))
@@ -58,7 +60,9 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 		}
 		answered <- a
 	}()
-	f, err := os.OpenFile(gate, os.O_WRONLY, 0) // blocks until the request has started the worker
+	// Opening the FIFO blocks until the SQL worker's startup script opens the other end. By then the node has
+	// received the query.
+	f, err := os.OpenFile(gate, os.O_WRONLY, 0)
 	dbtest.Must(t, err)
 	defer f.Close()
 	dbtest.SQLite(t, path, "INSERT INTO t VALUES('late')")
@@ -69,7 +73,8 @@ func TestSQLBookmarkCoversRead(t *testing.T) {
 	}
 }
 
-// A transaction is still reported as open after a streamed cursor, so that revoking its token rolls it back.
+// If a query inside a transaction streams its rows, SQLAnswer.Open must still identify the transaction. The
+// HTTP server needs that to roll the transaction back if the client's token is revoked.
 func TestSQLCursorReportsOpenTransaction(t *testing.T) {
 	n, _ := startSQLPrimary(t, ":")
 	begun, err := n.SQL(t.Context(), api.SQLRequest{Database: "app", Write: true,

@@ -59,12 +59,11 @@ func (n *Node) fenceTimeout() time.Duration {
 	return min(max(shutdownBudget-4*time.Second-time.Since(*began), time.Second), catalog.FenceWait)
 }
 
-// handOverBeforeStop tries to make another node primary before this one stops. It does nothing unless this node
-// is the primary.
+// handOverBeforeStop tries to make another node primary before this primary stops. It returns an error if some
+// commits may not have reached a quorum or the archive.
 //
-// If the handover fails or failover is paused, it tries to replicate and archive the remaining commits and to
-// make the databases read-only. If this node is the only voter, it just archives the commits. It returns an
-// error if some commits may not have reached a quorum or the archive.
+// If no other voter takes over, it tries to replicate and archive the remaining commits and to make the
+// databases read-only. A cluster's only voter just archives its commits.
 func (n *Node) handOverBeforeStop() error {
 	if n.cluster.Role() != cluster.RolePrimary {
 		return nil

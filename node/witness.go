@@ -27,8 +27,9 @@ func (n *Node) clusterData() cluster.Data {
 	return n
 }
 
-// Positions implements [cluster.Data]. A witness has no positions to return, but it still promises to
-// reject lower epochs, and its response counts toward the quorum.
+// Positions implements [cluster.Data]. A witness stores no databases, so it reports no positions to a candidate
+// for primary. Like any voter, it promises to reject older primaries, and its response counts toward the
+// candidate's quorum.
 func (w witness) Positions(_ context.Context, epoch uint64, _ state.Line) (map[string]state.Position, error) {
 	w.shared.Gate.Promise(walstream.Epoch(epoch))
 	return nil, nil
@@ -63,17 +64,16 @@ func (n *Node) eventRole(r cluster.Role) string {
 	return string(r)
 }
 
-// checkEnoughReplicas returns an error if a commit cannot reach a quorum in a cluster with a witness (a voter
-// that stores no data). The witness's vote can keep the primary's lease valid even when too few other voters
-// are reachable to store the commit.
+// checkEnoughReplicas returns an error if too few voters are reachable to store a commit on a quorum. This
+// check is for clusters with a witness, which keeps the primary's lease alive by voting but stores no data.
 //
-// The voters listed in "have" already store the commit, so they count even if they no longer respond.
+// A voter that already has the commit counts as reachable.
 func (n *Node) checkEnoughReplicas(silent func(id string) bool, have, voters []string) error {
 	s := n.cluster.State()
 	keepers := s.Keepers(voters)
 	if len(keepers) == len(voters) {
-		// Every voter stores data, so there is nothing to check. If too few voters are reachable to store a
-		// commit, the primary soon loses its lease anyway.
+		// Without a witness, the lease makes this check unnecessary: a primary that cannot reach a quorum soon
+		// loses its role.
 		return nil
 	}
 	var unreachable []string

@@ -24,8 +24,8 @@ const (
 	// were not issued for access to database contents.
 	needCluster authLevel = iota
 	needAdmin             // requires the cluster token or an admin token
-	// needRead accepts the cluster token, an admin token or a read token. If the node has no read tokens, no
-	// token is needed.
+	// needRead is the level for read access, which is open to everyone unless the node has read tokens
+	// configured. In that case it requires a read, admin or cluster token.
 	needRead
 	needNothing // requires no token, as for load balancer probes
 )

@@ -125,9 +125,10 @@ type Synced struct {
 	// Archived is true if the request asked to wait for the archive, and the archive now contains the synced
 	// commits.
 	Archived bool `json:"archived,omitempty"`
-	// OpenMS is the number of milliseconds since this node last made the database writable, or 0 if it has not
-	// done so since it started. Another node may have been primary before that moment, so this response does
-	// not vouch for older commits.
+	// OpenMS is how long the database has been writable on this node, in milliseconds. Commits made before that
+	// period may have been lost in a failover.
+	//
+	// It is 0 if the node has not had to make the database writable since it started.
 	OpenMS int64 `json:"open_ms,omitempty"`
 }
 

@@ -181,8 +181,8 @@ func TestTLS(t *testing.T) {
 	checkError(t, "another name", elsewhere.remote(t, ca.file, "", ""), "cannot validate certificate for 127.0.0.1")
 	checkError(t, "local, another name", elsewhere.local(t), "")
 
-	// Simulate an impostor: the address in the data directory leads to another server, whose certificate comes
-	// from the same CA.
+	// Simulate an impostor: point the second server's local client at the first server. Both certificates come
+	// from the same CA, but their public keys differ.
 	if err := WriteEndpoint(elsewhere.dataDir, Endpoint{Address: s.address, Pin: elsewhere.cert.Pin()}); err != nil {
 		t.Fatal(err)
 	}
@@ -331,8 +331,8 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
-// A local client does not send the cluster token with a status request unless that is necessary. It sends the
-// token only if the node's endpoint file records that reading requires one (Endpoint.Closed).
+// A client on the node's host sends the cluster token with a status request only if the node's data directory
+// says that reads require a token.
 func TestLocalClientKeepsTheToken(t *testing.T) {
 	dir := t.TempDir()
 	mustWriteFile(t, filepath.Join(dir, TokenFile), []byte(testToken))

@@ -46,8 +46,8 @@ var ErrInvalid = errors.New("invalid request")
 
 // ChangesList is the status of one node's log of a database's row changes.
 type ChangesList struct {
-	// Bookmark is the database position up to which this node has recorded the changed rows. It is empty if
-	// recording has not started yet.
+	// Bookmark identifies the last commit that this node has processed for change data capture. It is empty if
+	// capture has not started yet.
 	Bookmark string    `json:"bookmark"`
 	TXID     string    `json:"txid"` // TXID of Bookmark, 16 hex digits
 	Bytes    int64     `json:"bytes"`
@@ -142,8 +142,8 @@ func (o *eventStream) change(c Change) error {
 		o.buf = append(append(append(o.buf, "data: "...), c.Data...), '\n')
 	}
 	o.buf = append(o.buf, '\n')
-	// Buffer row changes instead of flushing each one. More events follow a row change, and a later event
-	// flushes the buffer.
+	// A transaction can change many rows, so do not flush after each one. The event that ends the transaction
+	// flushes them together.
 	if c.Type == "change" && len(o.buf) < eventBuffer {
 		return nil
 	}

@@ -11,8 +11,10 @@ import (
 	"testing"
 )
 
-// fakeChanges is a source of row changes for the database "app". It sends an event with only an ID, a change
-// that echoes the request's arguments, and a large transaction event.
+// fakeChanges is a source of row changes for the database "app". It sends three events:
+//   - an event that has only an ID
+//   - a row change that echoes the request's arguments
+//   - a large transaction event
 type fakeChanges struct{}
 
 func (fakeChanges) Changes(_ context.Context, db, since string, tables []string, send func(Change) error) error {

@@ -26,8 +26,8 @@ type Client struct {
 	// HTTP is the client that sends the requests. If it is nil, requests use the TLS field, no proxy, and no
 	// timeout other than their context's.
 	HTTP *http.Client
-	// Reserve, if set, returns a fallback token, or "" if there is none. If a request without a token is
-	// rejected, the client retries it with this token.
+	// Reserve is an optional source of a token, consulted when a request without a token is rejected. This
+	// avoids sending a secret needlessly. It returns "" if there is no token.
 	Reserve func() string
 	// TokenFile, if set, names a file whose token is used instead of Token. The file is read for every request,
 	// so the client can retry rejected requests and resume streams after a token rotation. Token is used if the
@@ -104,8 +104,8 @@ func (c *Client) SyncArchived(ctx context.Context, db string, timeout time.Durat
 }
 
 // Verify compares a database across all nodes that store it. The node must be the primary, unless
-// [Client.Forward] is set. If the deep argument is true, each node reads every page from disk and repairs
-// damaged pages.
+// [Client.Forward] is set. If the deep argument is true, each node reads every page from disk and tries to
+// repair damaged pages.
 func (c *Client) Verify(ctx context.Context, db string, deep bool, timeout time.Duration) (Verified, error) {
 	query := timeoutQuery(timeout)
 	if deep {

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// maxTokenRetries limits how often a rejected request is repeated with another token. The client may need two
-// retries: the first uses its fallback token, and the second is for when that token has just been replaced.
+// maxTokenRetries limits how often a rejected request is repeated with another token. A request may need one
+// retry because it had no token, and a second because of a concurrent token rotation.
 const maxTokenRetries = 2
 
 // token returns the token to send with the first attempt at a request.
@@ -19,8 +19,8 @@ func (c *Client) token() string {
 	return c.Token
 }
 
-// newestToken returns the client's current token. A client that has no token of its own uses the fallback from
-// c.Reserve, if any.
+// newestToken returns the token with which to retry a rejected request. If the client has no token configured,
+// newestToken asks the optional Reserve callback for one.
 func (c *Client) newestToken() string {
 	if token := c.token(); token != "" || c.Reserve == nil {
 		return token

@@ -118,8 +118,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 		for _, e := range all {
 			since = max(since, e.ID)
 			if gap && e.ID != 0 {
-				// The client asked to resume at an event ID that is too old or was never assigned. Continue
-				// from the first event that is available, even if its ID is lower than the requested one.
+				// Resume from the first available event. Its ID can be lower than the requested one, if the
+				// client asked for an ID that does not exist yet.
 				since, gap = e.ID, false
 			}
 			if o.write(e) != nil {
@@ -127,7 +127,8 @@ func (o *eventWriter) follow(ctx context.Context, log *events.Log, since uint64)
 			}
 		}
 		if gap {
-			// The log could not resume from the client's ID and was empty, so send every event that it gets.
+			// The client's event ID is invalid, and the log is empty. Reset the ID so that no future event is
+			// skipped.
 			since = 0
 		}
 		if o.flush() != nil {

@@ -199,14 +199,15 @@ func (c checkedContext) Err() error {
 	return c.Context.Err()
 }
 
-// A client resumes from an ID that an empty log never assigned. It receives an event that is added just after
-// the server has found the log empty.
+// A client that asks an empty event log to resume from a nonexistent ID must not miss the first event that is
+// added afterward.
 func TestEventAfterGapInEmptyLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, w := eventLog(t, 0), httptest.NewRecorder()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		// follow checks its context after each read of the log.
+		// Add an event just after the server has read the empty log. The server checks its context at that
+		// moment, and the test's context then calls this function.
 		add := sync.OnceFunc(func() { log.Add(events.Event{Type: events.Role, Reason: "late"}) })
 		(&eventWriter{eventStream: newEventStream(w)}).follow(checkedContext{ctx, add}, log, 99)
 		if !strings.Contains(w.Body.String(), "late") {

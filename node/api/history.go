@@ -15,7 +15,8 @@ type History struct {
 	Timing []TimingChange `json:"timing,omitempty"`
 }
 
-// Failover describes one change of primary. At and the times in Timeline are by the new primary's clock.
+// Failover describes one change of primary. The times of the promotion and of the steps in Timeline come from
+// the new primary's clock.
 type Failover struct {
 	Epoch   uint64 `json:"epoch"`
 	Primary string `json:"primary"` // name of the new primary
@@ -69,7 +70,7 @@ type Candidate struct {
 type Quarantined struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
-	// ID identifies the entry in which the node saved the lost commits, in its quarantine directory.
+	// ID is the name under which the node saved the lost commits in its quarantine directory.
 	ID      string    `json:"id"`
 	Commits uint64    `json:"commits"`
 	Exact   bool      `json:"exact"` // if false, Commits is a lower bound

@@ -94,9 +94,8 @@ func (in jsonReader) copy(out *bufio.Writer, depth int) error {
 	return out.WriteByte(']')
 }
 
-// results reads the JSON results of a batch of SQL requests, in the format of libSQL's Hrana protocol. For a
-// successful result, it calls the first callback once per JSON field. For a failed result, it calls the second
-// callback with the error. Both callbacks receive the result's index in the batch.
+// results parses the JSON response to a batch of SQL requests. It calls the first callback for each key in a
+// successful request's response object, and the second callback for each failed request.
 func (in jsonReader) results(field func(request int, key string) error,
 	failed func(request int, e *hrana.Error) error) error {
 	result := func(request int) error {

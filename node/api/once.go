@@ -68,9 +68,10 @@ type OnceEnd struct {
 // OnceRunner is a [Backend] that coordinates commands that must run only once in the cluster, such as
 // migrations.
 type OnceRunner interface {
-	// Once coordinates one client's request to run a command once in the cluster. It passes each instruction
-	// for the client to the callback. It blocks while the client runs the command on this host. If ctx is done,
-	// Once assumes that the client is gone. Errors: ErrRefused, ctx.Err().
+	// Once serves one "lsnode once" client. Through the callback, it tells the client what to do, such as to
+	// wait or to run its command. The call blocks while that command runs.
+	//
+	// If ctx is done, the client is assumed to be gone. Errors: ErrRefused, ctx.Err().
 	Once(ctx context.Context, ask Once, tell func(OnceStep) error) error
 
 	// EndOnce records the result of a run-once command that was executed on this host. If the command
@@ -113,9 +114,8 @@ func (s *Server) once(w http.ResponseWriter, r *http.Request) {
 	steps, ended := make(chan OnceStep), make(chan error, 1)
 	go func() { // the loop below waits for this goroutine
 		ended <- runner.Once(ctx, req, func(step OnceStep) error {
-			// The client is about to run its command, such as a migration, and aborts it if this HTTP response
-			// ends. Revoking the client's token must not interrupt a migration halfway, so stop checking the
-			// token here. That is safe, because reporting the result takes a new request with a valid token.
+			// Revoking the client's token must not abort a running migration, so stop checking the token once
+			// the client is told to run its command. The client still needs a valid token to report the result.
 			if step.Step == OnceRun && !exempt(ctx) {
 				return ErrRevoked
 			}
@@ -185,11 +185,11 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// Once asks the node to coordinate a command that must run only once in the cluster. The node responds with a
-// stream of instructions, such as to wait or to run the command, and Once passes each to the callback.
+// Once asks the node whether this client should run a command, such as a migration, that must run only once in
+// the cluster. The callback receives the node's instructions, such as to wait or to run the command.
 //
-// Once returns nil after a final instruction: OnceDone, OnceFailed or OnceStop. A client that ran the command
-// itself reports the result with [Client.EndOnce]. The node then closes the stream, and Once returns io.EOF.
+// The result is nil after the instruction OnceDone, OnceFailed or OnceStop. It is io.EOF if this client ran the
+// command and reported the outcome with [Client.EndOnce].
 //
 // An error from the callback or the connection also ends the call, and so do 30 seconds of silence from the
 // node.

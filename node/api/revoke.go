@@ -16,11 +16,11 @@ type authorization struct {
 	revoke func()      // ends the request or transaction; must not block
 }
 
-// watch checks a request's token immediately and whenever the tokens change, using the first callback. The
-// first time that the check fails, watch calls the second callback, possibly before watch returns.
+// watch calls revoke, at most once, when a request's token is found to be invalid. It checks the token
+// immediately and whenever the accepted tokens change.
 //
-// The returned function stops the checks. If that function returns true, the second callback has not been
-// called and never will be.
+// The returned function stops the checks. Like [time.Timer.Stop], it returns true if it has prevented the call
+// to revoke.
 func (a *Access) watch(valid func() bool, revoke func()) (release func() bool) {
 	auth := &authorization{valid: valid, revoke: revoke}
 	a.active.Store(auth, struct{}{})

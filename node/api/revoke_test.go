@@ -19,8 +19,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// rotatingNode is an API server whose cluster token a test can rotate. Its fake backend announces a blocking
-// request on the started channel, and then waits until that request is canceled.
+// rotatingNode is an API server whose cluster token a test can rotate. Its fake backend can hold a request
+// until that request is canceled.
 type rotatingNode struct {
 	*fakeBackend
 	t       *testing.T
@@ -101,13 +101,12 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. It answers a cursor request with endless rows. For other requests, the test picks
-// the behavior through the baton, a string that identifies the client's transaction:
-//   - "slow" blocks the request.
-//   - "rotate" rotates the cluster token.
-//   - With any other baton, a request with content is assumed to close the transaction, and is reported on the
-//     n.closed channel.
-//   - An empty request leaves a transaction open. Its new baton is the old one plus "+".
+// Do is a fake SQL backend. It answers a cursor request with endless rows. Otherwise the request's transaction
+// ID and contents select the behavior:
+//   - The ID "slow" blocks the request.
+//   - The ID "rotate" rotates the cluster token.
+//   - A non-empty request counts as closing the transaction, and is reported on n.closed.
+//   - An empty request leaves the transaction open and appends "+" to its ID.
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {
@@ -217,9 +216,8 @@ func TestRevocationSparesOtherTokens(t *testing.T) {
 	}
 }
 
-// Rotating the cluster token rolls back an SQL transaction that was opened with the old token. Each response
-// gives the transaction a new handle and invalidates the previous one. The server must therefore keep only the
-// newest handle, and use it for the rollback.
+// Rotating the cluster token rolls back an SQL transaction that was opened with the old token. A transaction's
+// ID changes with every request, so the rollback must use the latest ID.
 func TestRevokedTokenRollsBackTransaction(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken}

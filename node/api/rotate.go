@@ -21,8 +21,8 @@ type Rotate struct {
 	Cancel bool
 }
 
-// Rotated is the response to a rotation of the cluster token. Every node now accepts only the token identified
-// by KeyID, except for the skipped nodes listed in the Left field.
+// Rotated is the response to a rotation of the cluster token. KeyID identifies the token now in effect. A
+// forced rotation skips unresponsive nodes, which must be given the new token manually.
 type Rotated struct {
 	KeyID string `json:"key_id"`
 	// Left names the members that the rotation skipped.
@@ -46,10 +46,8 @@ type Rotation struct {
 	To    string `json:"to"`    // key ID of the new token
 	Since string `json:"since"` // when the rotation started, RFC 3339
 	By    string `json:"by"`    // name of the node that received the request
-	// Waiting names the members that have not completed the current phase of the rotation.
-	//
-	// The next field, Archive, is true while the rotation waits for the archive. The archive stores a record of
-	// which cluster owns it, and that record must be updated for the new token.
+	// Waiting and Archive show what a token rotation is waiting for. Waiting names the nodes that have not
+	// completed the current phase. Archive is true if the archive has yet to be updated for the new token.
 	Waiting []string `json:"waiting"`
 	Archive bool     `json:"archive,omitempty"`
 	// ArchiveError explains why the token rotation cannot update the archive. The archive identifies its

@@ -146,8 +146,8 @@ type route struct {
 	auth      authLevel
 	handler   http.HandlerFunc
 	bodyLimit int64 // request body limit in bytes; default maxBody
-	// If changes is true, a request with the parameter ?changes= gets the stream of row changes, and handler
-	// is not called. That stream has its own token check, so auth does not apply to it.
+	// changes marks an endpoint that also serves the stream of changed rows, to requests with a ?changes=
+	// parameter. Such requests bypass the route's usual handler and have their own token check.
 	changes bool
 
 	crossOrigin bool // web pages from Config.CORSOrigins may call the endpoint
@@ -258,8 +258,8 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 type errorBody struct {
 	Error      string `json:"error"`
 	SyncedTXID string `json:"synced_txid,omitempty"` // for a failed sync, the highest TXID durable on a quorum
-	// Unmade lists the databases that no application has created yet. It is set only if they are the sole
-	// reason why /readyz responds with 503.
+	// Unmade lists the databases that are configured but that no application has created yet. It is set only if
+	// /readyz fails for no other reason.
 	Unmade []string `json:"unmade,omitempty"`
 }
 

@@ -36,7 +36,8 @@ type SQLRequest struct {
 	NoWait   bool               // respond without waiting for the commits to reach a quorum
 	Seen     walstream.Position // newest position that the client has seen; zero if not given
 	Time     time.Duration      // time limit for a transaction; 0 selects the default
-	// Visible is how long to wait after a commit until the local replica has applied it. The default is 1 s.
+	// Visible limits how long the response waits for the request's commits to appear in the local replica. The
+	// default is 1 s.
 	Visible time.Duration
 	// Stream allows any large response to be returned as a stream in [SQLAnswer.Rows], so that it is not held
 	// in memory. Without it, only dumps and responses to Hrana cursor requests are streamed.

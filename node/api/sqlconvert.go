@@ -13,10 +13,11 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// This file and sqlstatements.go serve libSQL's older, stateless HTTP protocols. The receiving node converts
-// each request to a pipeline, the format of the current protocol, and converts the response back. The primary
-// receives only the pipeline, so it may run an earlier lsnode version that lacks these protocols. A response is
-// converted one row at a time, so a large one is not held in memory.
+// This file and sqlstatements.go serve libSQL's older, stateless HTTP protocols by translating to and from the
+// current protocol.
+//
+// A follower translates a request before forwarding it, so the primary need not support the older protocols.
+// Responses are translated one row at a time, so a large one is not held in memory.
 
 // converter converts the body of a request in one of libSQL's older, stateless protocols to a pipeline, the
 // request format of the current protocol. It also returns the function that converts the pipeline's response

@@ -61,8 +61,8 @@ func (d *completeDump) Read(p []byte) (int, error) {
 	d.tail = d.tail[max(0, len(d.tail)-len(dumpEnd)):]
 	if err == io.EOF && !bytes.Equal(d.tail, []byte(dumpEnd)) {
 		if n > 0 {
-			// Return the last bytes first, because they may hold an SQL comment that explains the failure. The
-			// next Read returns the error.
+			// Deliver these bytes now and leave the error for the next Read. They may hold an SQL comment that
+			// explains why the dump failed.
 			return n, nil
 		}
 		err = errors.New("the dump is incomplete")

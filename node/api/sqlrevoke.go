@@ -9,9 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Grace periods for SQL that is in progress when its token is revoked. A client may have started a write just
-// before a token rotation, and these periods let that write finish. They equal the default total and idle time
-// limits of a write transaction.
+// These grace periods let a client finish a write that it started just before its token was revoked. The values
+// match the default limits of a write transaction: 10 seconds in total, and 2 seconds idle.
 const (
 	// statementGrace is how long an SQL request may keep running after its token was revoked.
 	statementGrace = 10 * time.Second
@@ -23,9 +22,10 @@ const (
 // rollbackTimeout limits the internal request that rolls back a transaction whose token was revoked.
 const rollbackTimeout = 30 * time.Second
 
-// doSQL runs an SQL request. If the request's token is revoked meanwhile, doSQL interrupts the request after
-// statementGrace. Streamed result rows can be read until the caller calls the returned done function or the
-// token is revoked.
+// doSQL runs an SQL request. If the client's token is revoked during execution, the request gets a grace period
+// before it is interrupted.
+//
+// The caller must call the returned function when it has finished reading the response.
 func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ SQLAnswer, done func(), _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := s.cfg.Access.watch(valid, func() { time.AfterFunc(s.statementGrace, func() { cancel(ErrRevoked) }) })
@@ -48,16 +48,14 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 	}, err
 }
 
-// watchTransaction is called when an SQL request leaves a transaction open. If the request's token is later
-// revoked, the transaction is rolled back.
+// watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
 //
-// The rollback refers to the transaction by the handle in this response, and each handle works only once. So if
-// the client has meanwhile continued the transaction with a valid token, through any node, the rollback has no
-// effect.
+// The client can prevent the rollback by continuing the transaction with a valid token, through any node. Doing
+// so gives the transaction a new ID, so the rollback no longer finds it.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
-	// If the token is revoked, the server sends a request of its own to roll back the open transaction. Keep
-	// Database and Write for that request, because the transaction is found only if both match.
+	// Keep only the fields that a later rollback needs. It must name the same database and write permission as
+	// the request that opened the transaction.
 	q = SQLRequest{Database: q.Database, Write: q.Write}
 	release := s.cfg.Access.watch(valid, func() {
 		time.AfterFunc(s.transactionGrace, func() { s.rollBack(q, baton) })
@@ -72,8 +70,8 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 	})
 }
 
-// forgetTransaction stops watching the token of the open transaction whose Hrana handle is baton. It does
-// nothing if that transaction is not being watched.
+// forgetTransaction undoes watchTransaction for the SQL transaction with the given ID, so that revoking the
+// client's token no longer triggers a rollback. It ignores an unknown ID.
 func (s *Server) forgetTransaction(baton string) {
 	if stop, found := s.transactions.LoadAndDelete(baton); found {
 		stop.(func())()

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients are configured
-// with a base URL, such as http://HOST/db/NAME/, and append a path such as v2/pipeline themselves. These paths
-// are also served at the root, for tokens that grant access to only one database.
+// sqlRoutes returns the routes of libSQL's HTTP protocols, or none if Config.SQL is nil. Clients normally
+// select a database with the path prefix /db/NAME/. Without that prefix, the client's token must identify a
+// single database.
 //
 // The handlers that access a database check the token themselves, because a token may be limited to some
 // databases.

@@ -190,8 +190,8 @@ func TestDumpIsCompleteOrAborted(t *testing.T) {
 		dumpStart + rows + "COMMIT;\n":                200,
 		dumpStart + rows:                              0,
 		dumpStart + "ROLLBACK; -- because: COMMIT;\n": 0,
-		// The request may be executed by an older lsnode version, which returns ordinary query results instead
-		// of a dump. The client must then get a 503.
+		// An older lsnode version does not understand dump requests and returns ordinary query results. The
+		// client must get an error instead of those results.
 		pipelineResponse(): 503,
 	} {
 		n.response = response

@@ -111,9 +111,9 @@ func (c *statementsResponse) batchField(key string) error {
 	return c.in.skip()
 }
 
-// stepResult appends the result of one successful SQL statement to the JSON response. For a statement that
-// failed or was skipped, it writes nothing. Execution stops at the first failure, so the entries for those
-// statements can be added at the end.
+// stepResult appends the result of one successful SQL statement to the JSON response. It writes nothing for a
+// failed or skipped statement. Those always come last in a batch, and their entries are written when the
+// response is completed.
 func (c *statementsResponse) stepResult() error {
 	fields := 0
 	start := func(name string) {

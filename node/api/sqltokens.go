@@ -25,8 +25,8 @@ type sqlToken struct {
 type sqlRule struct {
 	pattern string // in path.Match syntax, such as shop--*
 	write   bool
-	// If changes is true, the rule grants the stream of row changes and no SQL access. SQL access does not
-	// include that stream, because the stream also reveals deleted rows and earlier values.
+	// changes is true if the token may read the stream of changed rows, rather than run SQL. This is a separate
+	// permission because the stream reveals deleted rows and earlier values.
 	changes bool
 }
 

@@ -33,7 +33,7 @@ const (
 )
 
 // Replicated reports whether the database takes part in replication, even if it is temporarily not receiving
-// data. It is false only for StateRefused and StateUnmade.
+// data. It is false if lsnode refuses to replicate the database, or if no application has created it yet.
 func (s State) Replicated() bool { return s != StateRefused && s != StateUnmade }
 
 // Served reports whether applications can rely on the local database: it is writable on the primary, or
@@ -119,8 +119,8 @@ type Database struct {
 	SyncedTXID string `json:"synced_txid"` // highest TXID durable on a quorum; empty if unknown to this node
 	WALBytes   int64  `json:"wal_bytes"`
 	SizeBytes  int64  `json:"size_bytes"` // database size as of the last logged transaction
-	// Quarantined is the number of this database's commits that a failover left behind and that this node has
-	// saved in its quarantine directory.
+	// Quarantined is the number of this database's commits that the cluster lost in a failover, but that this
+	// node has set aside for manual recovery.
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
@@ -162,10 +162,11 @@ const (
 
 // Guard is the status of the guard, the process that fences the node's databases if the node cannot.
 type Guard struct {
-	State    GuardState `json:"state"`
-	PID      int        `json:"pid"`      // 0 if no guard is running
-	Restarts int        `json:"restarts"` // number of restarts after the guard died
-	Error    string     `json:"error"`    // why the watchdog process is not running, if State is GuardAbsent
+	State GuardState `json:"state"`
+	PID   int        `json:"pid"` // 0 if no guard is running
+	// Restarts counts how often the watchdog process has exited unexpectedly or failed to start.
+	Restarts int    `json:"restarts"`
+	Error    string `json:"error"` // why the watchdog process is not running, if State is GuardAbsent
 	// Late counts how often the node's watchdog process made the databases read-only too late, when another
 	// node may already have been accepting writes. The count survives restarts. LateMS is the worst delay in
 	// milliseconds, and LateAt is the time of the last occurrence in RFC 3339 format.
@@ -235,8 +236,8 @@ type Archive struct {
 	// destination's, State is the worst state among them, and each database's progress is that of the
 	// destination that is furthest ahead.
 	Places []ArchivePlace `json:"places,omitempty"`
-	// Vote is the status of the archive as the third voter of a two-host cluster. It is present if the archive
-	// votes, is configured to vote, or could be configured as that third voter.
+	// Vote is the status of the archive as a tiebreaking voter between two hosts. It is nil if that feature is
+	// neither configured nor possible for this cluster.
 	Vote *ArchiveVote `json:"vote,omitempty"`
 }
 
@@ -252,8 +253,8 @@ const (
 	// VoteUnneeded means that the archive's object store is configured to break ties between two hosts, but is
 	// not used for that. The cluster has three or more voting hosts and needs no tiebreaker.
 	VoteUnneeded VoteState = "unneeded"
-	// VoteReady means that the archive's object store acts as the third voter of a two-host cluster, but this
-	// node does not need that vote right now.
+	// VoteReady means that the archive is standing by as the third voter of a two-host cluster. Its vote
+	// becomes necessary if one host fails.
 	VoteReady VoteState = "ready"
 	// VoteNeeded means that the primary of a two-host cluster has a quorum only because the archive's object
 	// store acts as a third voter. Typically the second host is down. Only the primary reports this state.
@@ -307,8 +308,8 @@ func (s Status) normalised() Status {
 	s.Disks, s.Nodes, s.Databases = orEmpty(s.Disks), orEmpty(s.Nodes), orEmpty(s.Databases)
 	s.Archive.Databases = orEmpty(s.Archive.Databases)
 	for i, p := range s.Archive.Places {
-		// Other goroutines may be reading the same Places slice, so write to an element only if it needs to
-		// change.
+		// Do not assign unconditionally. A status that is already normalized may share its Places slice with
+		// other goroutines, and must then only be read.
 		if p.Databases == nil {
 			s.Archive.Places[i].Databases = []ArchiveDatabase{}
 		}

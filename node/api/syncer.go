@@ -49,8 +49,8 @@ func (s *Syncer) Close() error {
 // Sync blocks until everything committed to the database before the call is durable on a quorum. It returns the
 // errors of [Client.Sync], or ctx.Err().
 //
-// The node can lose the primary role and regain it while Sync waits. The caller's commits may have been lost in
-// between. If Sync cannot rule that out, it returns an [*Error] with code 504.
+// If a failover may have happened during the call, those commits may be lost, and Sync returns an [*Error] with
+// code 504.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	start := time.Now()
 	for range maxSyncAttempts {
@@ -61,8 +61,8 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 			return synced, err
 		}
 		if attemptStart.Add(-writableFor - time.Millisecond).After(start) {
-			// The database became writable only after this call began, so earlier commits may have been lost in
-			// a failover. Another attempt cannot change that.
+			// The database was certainly read-only at some point during this call. A failover may have lost the
+			// caller's commits then, so retrying is pointless.
 			break
 		}
 	}
@@ -70,9 +70,8 @@ func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 		Message: "the database has been read-only in the meantime, so earlier commits may be lost"}
 }
 
-// maxSyncAttempts limits how many requests one call to Sync sends. Sync must make sure that no failover
-// happened during the call, so each response says how long the database has been writable. If the response was
-// delayed, that duration can be inconclusive, and Sync asks again.
+// maxSyncAttempts limits how many requests one call to Sync sends. Sync repeats its request if the response was
+// too slow to prove that no failover happened during the call.
 const maxSyncAttempts = 10
 
 // sync sends one sync request on behalf of a batch of concurrent Sync calls. If the existing connection

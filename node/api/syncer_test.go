@@ -110,8 +110,8 @@ func TestSyncerConnectsAnew(t *testing.T) {
 // may have been lost in between.
 func TestSyncerAfterLapse(t *testing.T) {
 	b := &fakeBackend{change: func(context.Context, string) error {
-		// Simulate a failover during the call: the request takes 2 ms, but the fake node will claim that it has
-		// been writable for only 1 ms.
+		// Make the request take 2 ms. The fake node will report that it became writable only 1 ms ago, in the
+		// middle of the request, as it would after a failover.
 		time.Sleep(2 * time.Millisecond)
 		return nil
 	}}
@@ -228,9 +228,8 @@ func TestSyncLineIsBounded(t *testing.T) {
 	}
 }
 
-// Sync must not mistake a slow response for a failover. The node became writable shortly before the call, but
-// the delayed response makes it look as if that could have happened during the call. Sync must ask again and
-// succeed.
+// Sync must not mistake a slow response for a failover. In this test, the first response is too slow to prove
+// that the node was primary throughout the call. Sync must ask again and succeed.
 func TestSyncerAnsweredLate(t *testing.T) {
 	b, late := new(fakeBackend), true
 	opened := time.Now()

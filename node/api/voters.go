@@ -55,9 +55,10 @@ func CountVoters(nodes []Node, vote *ArchiveVote) (v Voters) {
 	return v
 }
 
-// SetMissedRecovery records that "lsnode recover" rebuilt the cluster on another host, without this node. The
-// status then advises the operator to reconnect to that host. The normal advice to remove dead voters would be
-// wrong, because that host is one of the voters that look dead.
+// SetMissedRecovery records that "lsnode recover" rebuilt the cluster on another host, without this node.
+//
+// That host looks like a dead voter from here, so the status advises the operator to restore contact with it
+// instead of removing it.
 func (s *Status) SetMissedRecovery() {
 	s.MissedRecovery, s.Awaits, s.Voters.MayFail = true, "", 0
 	s.Voters.Note = "the cluster was recovered without this node, and the recovered host is unreachable: start that " +

@@ -59,8 +59,8 @@ func TestFullVoterIsNoted(t *testing.T) {
 	}
 }
 
-// After "lsnode recover" has rebuilt the cluster elsewhere, a node that was left out must not advise the
-// operator to remove a dead voter. The voter that looks dead may be the host that runs the rebuilt cluster.
+// The status of a node that missed an "lsnode recover" must not suggest removing an unreachable voter. That
+// voter may be running the recovered cluster.
 func TestMissedRecoveryReplacesAdvice(t *testing.T) {
 	s := Status{Awaits: "n3", Voters: CountVoters(makeNodes("vvx"), nil)}
 	s.SetMissedRecovery()

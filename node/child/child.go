@@ -61,8 +61,8 @@ type Child struct {
 
 	mu     sync.Mutex
 	wanted Life // desired state of the application, as last passed to Want; guarded by mu
-	// current is the desired state for which the running application was started, or zero if it is not running.
-	// It is guarded by mu.
+	// current is the value passed to Want that caused the running application to start. It is zero if the
+	// application is not running, and is guarded by mu.
 	current Life
 	up      bool    // some process of the application is running; guarded by mu
 	program Program // how to start the application the next time; guarded by mu
@@ -86,8 +86,8 @@ func New(config Config) *Child {
 // starts, restarts or stops the application to match. Want does not block.
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
-// Lives reports whether the application is running, and for which of this node's epochs as primary it was
-// started. It returns the zero value if the application is not running or is about to be stopped.
+// Lives returns the value passed to [Child.Want] that caused the running application to start. It returns the
+// zero value if the application is not running or is about to be stopped.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,20 +134,19 @@ type request struct {
 	restarts uint64
 }
 
-// next returns the application's desired state and the program to start. The returned channel is closed at the
-// next change of the Child's state.
+// next returns whether and how the application should run now. The returned channel is closed when the answer
+// may have changed.
 func (c *Child) next() (request, Program, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return request{c.wanted, c.state.Restarts}, c.program, c.change.Next()
 }
 
-// Run starts and stops the application as requested by Want and Restart. It forwards SIGHUP, SIGUSR1 and
-// SIGUSR2 to the application, and restarts the application if such a signal ends it.
+// Run starts and stops the application in response to calls to [Child.Want] and [Child.Restart]. It forwards
+// SIGHUP, SIGUSR1 and SIGUSR2 to the application.
 //
 // By default, Run returns an error if the application cannot be started, and an [*Ended] if it exits on its
-// own. With Config.Supervise, Run retries with back-off instead. It also retries while a newly deployed version
-// is on trial; see [Child.Restart].
+// own. The package comment lists the cases in which Run restarts the application instead.
 //
 // When ctx is done, Run stops the application with SIGTERM, or with SIGINT if this process received SIGINT. It
 // then returns nil, or an [*Ended] if the application exited with a failure status.
@@ -205,8 +204,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 		output = new(tail)
 	}
 	c.set(func() { c.state.output = output })
-	// A newly deployed version of the application is on trial, which means that it is restarted if it fails.
-	// Check for a trial only after the process has ended, because a deploy can begin while it is running.
+	// The caller restarts a failed application if a deploy is in progress. A deploy can begin at any time, so
+	// check for one only after the process has exited.
 	defer func() {
 		state, _ := c.State()
 		end.trial = state.Trial
@@ -223,8 +222,8 @@ func (c *Child) runLife(ctx context.Context, req request, program Program, signa
 			p.out.close()
 		}
 	}()
-	// Halt returns immediately while c.up is false. So check that the application is still wanted, under the
-	// same lock that sets c.up.
+	// Halt may have been called since the decision to start, and may already have reported the application as
+	// stopped. Check again, under the lock that marks the application as running.
 	wanted := false
 	c.set(func() {
 		if wanted = c.wanted == req.life; !wanted {

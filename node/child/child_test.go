@@ -100,9 +100,8 @@ func TestRunsWhileWanted(t *testing.T) {
 	}
 }
 
-// An application can be tied to one epoch in which its node is primary. Asking for a different epoch restarts
-// it, even right after a request to stop. The old process must exit before the new one starts, and in between
-// the application is reported as not running.
+// Calling Want with a different epoch restarts the application. The old process must exit before the new one
+// starts, and in between the application is reported as not running.
 func TestRestartsForAnotherLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -219,7 +218,7 @@ func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	}
 }
 
-// If Halt returns after Run has decided to start the application, the application must not start.
+// Halt cancels a start of the application that is about to happen.
 func TestHaltBeforeStart(t *testing.T) {
 	c := New(Config{Command: "true"})
 	c.Want(Life{Runs: true})

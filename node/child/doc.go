@@ -1,5 +1,5 @@
-// Package child runs the operator's application as a child process of a node, for as long as the node runs or
-// is primary. The node calls [Child.Want] to say whether the application should be running.
+// Package child runs the operator's application as a child process of a node. The node calls [Child.Want] to
+// say whether the application should be running, for example only while the node is primary.
 //
 //	Want ──▶ start ──▶ running ──▶ a restart or stop is requested, or the node stops:
 //	  ▲                   │        SIGTERM, grace period, SIGKILL
@@ -10,14 +10,15 @@
 // the application from overlapping. If the node is killed, the kernel kills the shell, and the node's watchdog
 // process kills the rest of the group.
 //
-// By default, an application that exits on its own is not restarted. The node then shuts down gracefully: a
-// primary hands over, and the application starts on the new primary. There are three exceptions:
+// By default, when the application exits on its own, the node shuts down gracefully: a primary hands over, and
+// the application starts on the new primary.
 //
-//   - The node forwards SIGHUP, SIGUSR1 and SIGUSR2. If one of them ends the application, it restarts
-//     immediately.
-//   - With Config.Supervise, the application is restarted with back-off.
-//   - A newly deployed version of the application is on trial, and is restarted with back-off if it fails.
-//     [Child.Restart] starts the trial. The node ends it with [Child.Confirm] once the new version is healthy.
+// In three cases the application is restarted instead:
+//
+//   - It exited because of a SIGHUP, SIGUSR1 or SIGUSR2 that the node forwarded. The restart is immediate.
+//   - Config.Supervise is set. The restart uses back-off.
+//   - [Child.Restart] has deployed a new version, and [Child.Confirm] has not yet declared it healthy. The
+//     restart uses back-off.
 //
 // This package does not check whether the application is healthy.
 package child

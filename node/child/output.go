@@ -19,10 +19,10 @@ const flushTimeout = time.Second
 
 // outputs holds the stdout and stderr of one run of the application.
 //
-// The application normally inherits the node's own output. If that output is a pipe or socket, a reader that
-// hangs or exits could block or kill the application, and the node would stop with it. The application then
-// gets a separate pipe, which the node drains through a non-blocking writer. It also gets such a pipe when the
-// node must keep the latest output in memory.
+// The application normally inherits the node's own stdout and stderr. If those are pipes or sockets, the node
+// relays the output instead, so that a stalled or dead log collector cannot block or kill the application.
+//
+// The node also relays the output when it must keep the latest lines in memory.
 type outputs struct {
 	stdout, stderr *os.File // passed to the application
 	copies         []outputCopy

@@ -33,8 +33,8 @@ type State struct {
 	Since  time.Time // when the application last started, exited or failed to start
 
 	Restarts uint64 // number of calls to [Child.Restart]
-	// Applied is the number of restart requests that had been made when the application last started. It is
-	// less than the Restarts field while a restart is pending.
+	// Applied counts the calls to [Child.Restart] that have taken effect. It is less than the Restarts field
+	// while a restart is pending.
 	Applied uint64
 	// Trial is true from the deploy of a new application version until that version has proved healthy. If the
 	// application fails during that time, it is restarted with back-off and the node keeps running.
@@ -85,8 +85,8 @@ func (c *Child) Restart(program Program) (restarting bool) {
 	return restarting
 }
 
-// Confirm marks a newly deployed version of the application as healthy, which ends the automatic retries that
-// [Child.Restart] turned on. Retries due to Config.Supervise continue.
+// Confirm marks a newly deployed version of the application as healthy. From then on, a crash of the
+// application leads to a restart only if Config.Supervise is set.
 //
 // The argument identifies the process that was found healthy; see [State.Run]. Confirm does nothing if that
 // process has exited, or if it started before the latest deploy.
@@ -123,13 +123,11 @@ func (e exit) reason() string {
 }
 
 // recordFailure records that the application exited on its own or could not be started, and returns the delay
-// before the next attempt. If a new version has been deployed in the meantime, it records nothing and returns
-// 0.
+// before the next attempt. It ignores the failure of an application version that has already been replaced.
 func (c *Child) recordFailure(req request, end exit) (delay time.Duration) {
 	c.set(func() {
 		s := &c.state
-		// A new version has been deployed since this one was started. Do not delay the new version because the
-		// old one failed.
+		// The application version that failed has already been replaced. Start its successor without delay.
 		if s.Restarts != req.restarts {
 			return
 		}
@@ -150,9 +148,8 @@ func retryDelay(failures int) time.Duration {
 // forwardedSignals records when each signal was last forwarded to the running application.
 type forwardedSignals map[syscall.Signal]time.Time
 
-// explain reports whether a forwarded signal caused an exit with the given status. That is the case if the
-// signal killed the application, or if the application exited soon after SIGHUP, which some servers treat as
-// a request to shut down.
+// explain returns true if the application's exit was probably caused by a signal that the node forwarded to it.
+// Any exit soon after SIGHUP counts, because some servers treat SIGHUP as a request to shut down.
 func (f forwardedSignals) explain(status int, now time.Time) bool {
 	if _, killed := f[syscall.Signal(status-128)]; killed {
 		return true

@@ -76,8 +76,8 @@ func TestSuperviseRestartsAfterAnyExit(t *testing.T) {
 	}
 }
 
-// After Restart deploys a new release, an application that fails is started again, even without
-// Config.Supervise. Once Confirm has accepted the release, an exit of the application makes Child.Run return.
+// A newly deployed application is restarted when it fails, even without Config.Supervise. After Confirm
+// declares it healthy, it is no longer restarted, and Child.Run returns its exit status.
 func TestRestartIsOnTrialUntilConfirmed(t *testing.T) {
 	b := runChild(t, Config{Command: "exec sleep 1000"})
 	first := b.awaitState("the first run", func(s State) bool { return s.PID != 0 })

@@ -61,15 +61,14 @@ type archiveFlags struct {
 }
 
 // find locates databases in an archive. Its string argument is a URL, the name of a database in --archive, or
-// "" for all databases in --archive. If --archive lists several stores, each database is read from the store
-// with the newest restore point for target.
+// "" for all databases in --archive. If --archive lists several stores, find picks the one that can restore
+// each database furthest.
 //
-// Set inspect to examine the archive rather than restore from it. The result then also includes databases that
-// cannot be restored.
+// A two-host cluster may keep its latest commits in a separate log in the archive. The result covers those
+// commits too, except in client-only builds.
 //
-// A two-host cluster can use the archive's store as its third voter, which leaves the latest commits in a
-// separate log there. Unless inspect is set, the result covers those commits too. Client-only builds cannot
-// read that log.
+// Set inspect to examine the archive rather than restore from it. The result then includes databases that
+// cannot be restored, and ignores the separate log.
 func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect bool) ([]*archiveLocation, error) {
 	f.defaultToInstalled(a, named)
 	urls := nonEmptyURLs(f.Archive)
@@ -136,8 +135,8 @@ func (f *archiveFlags) find(a *app, named string, target restore.Target, inspect
 	return all, nil
 }
 
-// errEmptyArchive indicates that an archive URL is readable but holds no backups. That is an error, because an
-// archive that lost its content looks the same as a new one.
+// errEmptyArchive indicates that an archive URL is readable but holds no backups. This is harmless for a new
+// archive, but it could also mean that the backups were lost.
 var errEmptyArchive = errors.New("the location is readable but has no backups; this is normal until a node has archived there")
 
 // nameHintTimeout limits the time spent listing an archive's databases for a "database not found" error
@@ -151,7 +150,7 @@ func (a *app) withDatabaseNames(err error, name string, places []restore.Place) 
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
 	defer cancel()
 	search := restore.Search{Timeout: restore.ShortPatience}
-	// The list of names only adds a hint to err, so ignore a failure to get it.
+	// Listing the databases only serves to improve the error message, so ignore a failure.
 	names, _ := search.Databases(ctx, places)
 	if len(names) == 0 || slices.Contains(names, name) {
 		return err
@@ -205,8 +204,8 @@ func parseDestinations(urls []string, options open.Options) (places []restore.Pl
 	return places, nil
 }
 
-// newestLocation returns the archive store that has the database's newest restore point for target. It prints a
-// message for each other store that failed, except for those that timed out.
+// newestLocation picks the archive destination that can restore the database closest to the requested point in
+// its history. If some destinations fail, it tells the user and picks among the rest.
 func (a *app) newestLocation(search restore.Search, places []restore.Place, name string,
 	target restore.Target) (*archiveLocation, error) {
 	point, rest, err := search.Newest(a.ctx, places, name, target)

@@ -96,8 +96,7 @@ func (a *app) checkWholeFile(path string, environ []string) (checkedFile, error)
 		rest, inFile := strings.CutPrefix(err.Error(), path+":")
 		number, _, _ := strings.Cut(rest, ":")
 		line, err := strconv.Atoi(number)
-		// The parser still fails on a line that it was told to skip, so it cannot get any further. That line's
-		// error has already been recorded, so drop this repetition.
+		// Skipping this line did not make its error go away. Give up, and do not report the same line twice.
 		if slices.Contains(skip, line) {
 			return checked, errors.Join(errs[:len(errs)-1]...)
 		}

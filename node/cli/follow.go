@@ -64,8 +64,8 @@ func (c *restoreCmd) promote(a *app, f *livecopy.Follower) error {
 
 // followSources returns the name of the database to follow and the archive destinations to read it from.
 //
-// A two-host cluster can use the archive's store as its third voter. The latest commits may then exist only in
-// a separate log in that store. With --promote, the returned destinations read that log too.
+// A two-host cluster may keep its latest commits in a separate log in the archive. That log is read too if the
+// copy is to become writable (--promote).
 func (c *restoreCmd) followSources(a *app, options open.Options) (name string, all []livecopy.Place, err error) {
 	urls := nonEmptyURLs(c.Archive)
 	held := voted{Dir: filepath.Dir(c.Out), Warn: func(why error) { a.messagef("%v\n", why) }}

@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// installation holds the paths of the node that is installed on this host, for example from the lsnode OS
-// package. Commands use them to find that node when no flag names one. With the zero value, they find no
-// node.
+// installation holds the paths at which commands look for this host's node when no flag names a node. The zero
+// value disables that lookup.
 type installation struct {
 	config      string // the configuration file
 	environment string // the file with the service's environment variables
@@ -69,9 +68,9 @@ func (a *app) installedDataDir() string {
 	return dir
 }
 
-// defaultToInstalled makes a command use the archive of the node that is installed on this host. It also adopts
-// that node's store credentials and, unless --identity is set, its decryption keys. It does nothing if
-// --archive is set or if the command's argument (the named parameter) is a URL.
+// defaultToInstalled defaults to the archive of the node that is installed on this host, unless the user gave
+// --archive or a URL. It also adopts that node's store credentials and, unless --identity is set, its
+// decryption keys.
 func (f *archiveFlags) defaultToInstalled(a *app, named string) {
 	if len(f.Archive) > 0 || named != "" && !walstream.ValidName(named) {
 		return

@@ -39,9 +39,8 @@ type localFlags struct {
 	lockedDir string
 }
 
-// AfterApply is a kong hook that selects the node installed on this host, unless a flag names a node or a
-// cluster token. If the installed node's address cannot be read, commands fall back to the default address,
-// where reading the status usually needs no token.
+// AfterApply is a kong hook that makes --data-dir default to the directory of the node installed on this host.
+// It does so only if that node's address is readable and the user gave no flag for a node or cluster token.
 func (f *localFlags) AfterApply(a *app) error {
 	if f.DataDir != "" || f.HTTP != "" || f.Token != "" || f.TokenFile != "" {
 		return nil
@@ -126,9 +125,10 @@ func firstToken(path string) (string, error) {
 	return tokens[0], nil
 }
 
-// client returns a client for the node whose address is recorded in --data-dir. It uses --http instead if
-// --data-dir is not set or holds no address. If neither flag is set, it uses 127.0.0.1:7480. It ignores the
-// token flags.
+// client returns an API client for the node that the flags select. The address recorded in --data-dir takes
+// precedence over --http. Without either flag, the address is 127.0.0.1:7480.
+//
+// Applying the token flags is left to the caller.
 func (f *localFlags) client() (*api.Client, error) {
 	if f.DataDir != "" {
 		c, err := api.LocalClient(f.DataDir)
@@ -159,12 +159,11 @@ func (f *localFlags) clientAt(address string) (*api.Client, error) {
 	return c, err
 }
 
-// connectPeer connects to cluster member n at the HTTP address that another node reported, and returns a
-// client and the status of n. It fails if a different node responds.
+// connectPeer connects to a cluster member at the HTTP address that another node reported, and returns a client
+// and the member's status. It fails if a different node responds.
 //
-// It sends only the token of --http-token-file, if any. It does not use --token, --token-file or the data
-// directory's token, because the address may be a loopback address that belongs to an unrelated process on
-// this host.
+// A reported loopback address could lead to an unrelated process on this host, so the cluster token is
+// withheld. Only a token from --http-token-file is sent.
 func (f *localFlags) connectPeer(ctx context.Context, cluster string, n api.Node) (*api.Client, api.Status, error) {
 	c, err := f.clientAt(n.HTTP)
 	if err == nil && f.HTTPTokenFile != "" {
@@ -207,8 +206,7 @@ func requestValue[T any](a *app, f *localFlags, timeout time.Duration,
 	return answer, err
 }
 
-// adminRequest runs the callback with a client that has an admin or cluster token, and with the deadline
-// and error advice of [app.request].
+// adminRequest is like [app.request], but gives the callback a client that has an admin or cluster token.
 func (a *app) adminRequest(f *localFlags, timeout time.Duration, do func(context.Context, *api.Client) error) error {
 	client, err := f.adminClient()
 	if err != nil {

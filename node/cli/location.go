@@ -23,9 +23,8 @@ type archiveLocation struct {
 	point *restore.Point // restore point already chosen among the --archive destinations, or nil
 }
 
-// plan decides how to restore the database at this location to the given target. If a restore point was already
-// chosen while comparing several archive destinations, plan returns that point. The location must refer to a
-// single database.
+// plan decides how to restore the database at this location to the given target. It reuses an earlier result if
+// the location already holds one. The location must refer to a single database.
 func (p *archiveLocation) plan(ctx context.Context, target restore.Target) (*restore.Point, error) {
 	if p.point != nil {
 		return p.point, nil
@@ -55,9 +54,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// The regular archive has no data under this name, but the database may just be new. A two-host cluster
-		// can use this store as its third voter, and writes its latest commits to a separate log here. Check
-		// that log too.
+		// A new database may have no backups yet. A two-host cluster can also keep recent commits in a separate
+		// log in the archive, so look for the database there.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

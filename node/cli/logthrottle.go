@@ -25,8 +25,8 @@ const (
 // number of suppressed repetitions in its "repeated" attribute. Debug records are never suppressed.
 type throttleHandler struct {
 	slog.Handler
-	// keyPrefix is the text form of the attributes and groups that were added to this handler. Two log records
-	// count as identical only if this text matches too.
+	// keyPrefix encodes the attributes and groups from WithAttrs and WithGroup. It keeps equal messages from
+	// loggers with different attributes from being mistaken for repetitions.
 	keyPrefix string
 	state     *throttleState
 }
@@ -39,8 +39,8 @@ type throttleState struct {
 
 // repeatState tracks the repetitions of one log record.
 type repeatState struct {
-	// count is the number of occurrences of this log message. It is reset whenever a period of suppression
-	// starts.
+	// count is the number of occurrences of a log message. Once the message is being throttled, the count
+	// restarts each time the message is written.
 	count int
 	// until is the time until which repetitions of this log record are suppressed. It is zero before
 	// suppression starts.

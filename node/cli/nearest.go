@@ -16,9 +16,8 @@ var unknownCommandError = regexp.MustCompile(`^unexpected argument (\S+)$`)
 // mistypedCommand matches kong's error for an unknown command, with or without a suggestion.
 var mistypedCommand = regexp.MustCompile(`^unexpected argument ([^\s,]+)`)
 
-// suggest adds advice to kong's error for an unknown command. If the word is another tool's name for an lsnode
-// command, the error names that command. Otherwise suggest appends the most similar command, unless kong
-// already did. Two mistakes get specific advice: "lsnode switchover NODE" without --to, and "lsnode reload".
+// suggest adds a hint to kong's error for an unknown command. The hint is usually the lsnode command with the
+// same meaning or a similar spelling.
 func suggest(err error, model *kong.Application, at *kong.ParseError) error {
 	if word := mistypedCommand.FindStringSubmatch(err.Error()); word != nil && at != nil && at.Context != nil {
 		switch command := commandOf(at.Context); {

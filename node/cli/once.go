@@ -143,8 +143,8 @@ func (o *onceRun) attempt(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A signal such as SIGTERM cancels ctx and is also forwarded to the user's command. The connection to the
-	// node must stay open until that command exits. So ctx cancels the request only until the command starts.
+	// Once the user's command has started, the connection to the node must stay open until the command exits,
+	// even after SIGTERM. So ctx closes the connection only before the command starts.
 	requestCtx, hangUp := context.WithCancel(context.WithoutCancel(ctx))
 	defer hangUp()
 	stop := context.AfterFunc(ctx, hangUp)
@@ -234,9 +234,8 @@ func (o *onceRun) rollbackHint(step api.OnceStep) string {
 func (o *onceRun) start(client *api.Client, attempt uint64, hangUp func()) (*command, error) {
 	r, err := startCommand(o.cmd.Command, o.app)
 	if err != nil {
-		// The command could not be started. Report that to the cluster as a failure, with the shell's status
-		// for "command not found". There is no point in leaving the attempt to another host, which has the same
-		// release and would probably fail too.
+		// Report a command that cannot be started as failed, with the shell's status for "command not found".
+		// Letting another host try is pointless, because the same command would probably fail there too.
 		_, ended := client.EndOnce(context.WithoutCancel(o.app.ctx), api.OnceEnd{ID: o.req.ID, Attempt: attempt, Status: 127},
 			onceEndTimeout)
 		return nil, errors.Join(err, ended)
