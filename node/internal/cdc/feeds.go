@@ -75,9 +75,10 @@ func (f *Feeds) enabled(name string) bool { return walstream.NameFits(name, f.Co
 
 func (f *Feeds) dir(name string) string { return filepath.Join(f.Config.DataDir, "changes", name) }
 
-// Run starts and stops feeds as databases are added and removed, until ctx is canceled. It first deletes
-// the change logs that are no longer configured, and returns immediately if no database is configured for
-// capture.
+// Run records the row changes of each database that has change data capture enabled, until ctx is canceled. It
+// returns early if no database is configured for that.
+//
+// At startup, Run deletes the recorded changes of databases that are no longer configured.
 func (f *Feeds) Run(ctx context.Context) error {
 	f.removeDisabled()
 	if len(f.Config.Changes) == 0 {
@@ -227,12 +228,13 @@ func (f feedSource) Final() (walstream.Position, <-chan struct{}) {
 	return d.Progress.Committed()
 }
 
-// CanPause implements [changelog.Database]. It reports whether this node may stop recording row changes at the
-// given position for now, to give priority to the application's writes.
+// CanPause implements [changelog.Database]. It reports whether this node may postpone recording row changes, to
+// give priority to the application's writes.
 //
-// Only a primary may pause, and only while a live follower also receives its commits. Catching up later
-// requires those commits to be in the transaction log still. The pause therefore ends when that log has grown
-// by a quarter of its size limit.
+// Only a primary with a live follower may pause, so that the unrecorded commits also reach another node.
+//
+// The pause must end before those commits are trimmed from the transaction log. It therefore ends once that log
+// has grown by a quarter of its size limit.
 func (f feedSource) CanPause(at walstream.Position) bool {
 	n := f.feeds
 	return n.Session() != nil && len(n.LiveDataPeers()) > 0 && n.Shared.TXLog.Grown(f.name, at) < n.Config.LogBytes/4

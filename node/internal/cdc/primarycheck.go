@@ -14,8 +14,8 @@ import (
 // methodSinks is the RPC method by which a follower asks the primary which sinks it delivers to.
 const methodSinks = "changes.sinks"
 
-// primaryCheckInterval is how often a follower that has sinks asks the primary which sinks it delivers to.
-// The query is repeated because the primary can reload its configuration at any time.
+// primaryCheckInterval is how often a follower compares its change data capture settings with the primary's.
+// The primary can reload its settings at any time.
 const primaryCheckInterval = 3 * time.Second
 
 // sinksResponse is the primary's change data capture configuration, as it is sent to a follower that calls
@@ -26,9 +26,8 @@ type sinksResponse struct {
 	Sinks map[string][]string `json:"sinks"`
 }
 
-// missing checks whether the node that sent r is configured to deliver the row changes of db to the named sink.
-// A sink is an external receiver of row changes. The result is the command-line option that the node lacks, or
-// "" if it lacks none.
+// The missing method returns the command-line option that the primary would need to deliver db's row changes to
+// the named receiver. It returns "" if nothing is missing.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -52,23 +51,23 @@ func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
 	return response, nil
 }
 
-// primaryCheck records which of this follower's sinks are missing from the primary's configuration. Only the
-// primary delivers changes, so those sinks get nothing. The follower must report that, because the primary
-// does not know of them.
+// primaryCheck detects receivers of row changes, such as webhooks, that are configured on this follower but not
+// on the primary. Such receivers get nothing, because only the primary delivers. Only the follower can notice
+// the mistake.
 type primaryCheck struct {
 	mu sync.Mutex
-	// Epoch of the primary that was checked last, or 0 before the first check; guarded by mu.
+	// epoch identifies the primary whose settings were last compared with this node's, or is 0 if none were.
+	// Guarded by mu.
 	epoch    uint64
 	name     string        // name of the primary; guarded by mu
 	response sinksResponse // guarded by mu
-	// since has an entry for each pair of sink and database that is configured on this node but not on the
-	// primary. The value is when this node first noticed the mismatch. Guarded by mu.
+	// When this node first noticed that the primary is not configured to send a database's changes to a
+	// receiver. Guarded by mu.
 	since map[sink.Pair]time.Time
 }
 
-// problem returns an error if the last check found that the primary is not configured to send the row changes
-// of db to the named sink. It also returns when this node first noticed that. A check from a different epoch is
-// ignored.
+// problem returns an error if the primary of the given epoch is known not to deliver db's row changes to the
+// named receiver. The returned time is when this was first noticed.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,9 +80,10 @@ func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, er
 		c.name, c.response.missing(receiver, db))
 }
 
-// record stores the primary's sink configuration and compares it with this node's. Each element of pairs names
-// a database and a sink to which this node would send the database's row changes. record notes the pairs that
-// the primary lacks, and returns true if any of them is newly missing.
+// record notes which of this node's configured deliveries the primary does not perform. A delivery is a pair of
+// a database and a receiver of its row changes.
+//
+// It returns true if it finds a mismatch that the previous call did not find.
 func (c *primaryCheck) record(epoch uint64, name string, response sinksResponse, pairs []sink.Pair) (worse bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

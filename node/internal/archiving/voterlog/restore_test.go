@@ -20,16 +20,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lonePrimary simulates the primary of a two-host cluster whose other host is down. It includes the primary's
-// log and the archive, whose object store also serves as third voter.
+// lonePrimary simulates the primary of a two-host cluster whose other host is down. An in-memory object store
+// holds the archive and casts the third vote.
 type lonePrimary struct {
 	t       *testing.T
 	world   *archivetest.World
 	log     *txlog.Log
 	plain   *store.Memory
 	archive store.Store // the same store as plain, wrapped with the archive's encryption if there is any
-	// archived is the last TXID that the simulated primary believes to be archived. It is 0 in tests in which
-	// there is a gap between the archive and the primary's log.
+	// archived is the last TXID that the simulated primary believes to be archived. The value 0 makes the
+	// primary upload a complete copy of the database.
 	archived walstream.TXID
 	voter    *archivevoter.Voter
 	key      []byte
@@ -97,8 +97,8 @@ func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *
 	return l
 }
 
-// commit logs the generated transactions up to the given TXID, and stores them in the archive voter (the object
-// store that casts the third vote).
+// commit appends test transactions to the primary's log, up to the given TXID. It also stores them in the
+// object store that acts as third voter.
 func (l *lonePrimary) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
@@ -135,8 +135,8 @@ func (l *lonePrimary) commit(to walstream.TXID) {
 	}
 }
 
-// checkRestore restores the database to target, using both archived and unarchived commits. It fails the test
-// unless the result is the database at the expected TXID. It returns the restore's warnings.
+// checkRestore runs a point-in-time restore and returns its warnings. It fails the test unless the result is
+// the database at the expected TXID.
 func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (warned []string) {
 	l.t.Helper()
 	r := Restorer{Dir: l.t.TempDir(), Warn: func(err error) { warned = append(warned, err.Error()) }}
@@ -156,9 +156,8 @@ func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (
 	return warned
 }
 
-// A primary that uses the archive as third voter stores commits there before they are regularly archived. A
-// restore must include those commits even after all hosts are lost. It has none of the cluster's secrets. If
-// the archive is encrypted, it has the archive's key.
+// A restore must recover the recent commits that a primary stored in the object store that acts as third voter.
+// This must work without any secret that only the hosts have.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -171,8 +170,7 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 			l.commit(5)
 			l.checkRestore(5, restore.Target{})
 			l.commit(6)
-			// This batch of commits is too large to be stored inline, so it is uploaded as an object of its
-			// own.
+			// This batch of commits is large enough to be uploaded as a separate object.
 			l.commit(150)
 			l.checkRestore(150, restore.Target{})
 			l.checkRestore(6, restore.Target{TXID: 149, Before: true})
@@ -190,8 +188,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// An archive that acts as third voter holds recent commits separately from its regular backups. If there is a
-// gap between the backups and those commits, a restore ignores the commits and reports a warning.
+// If commits are missing from the middle of the stored history, a restore stops before the gap. It warns about
+// the more recent commits that it cannot use.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")
@@ -220,7 +218,8 @@ func newKeys(t *testing.T) *sealed.Keys {
 	return keys
 }
 
-// emptyDirStore also lists an empty epoch directory, as MinIO does after the directory's objects were deleted.
+// emptyDirStore adds an empty epoch directory to a store's listings. MinIO lists such a directory after its
+// objects are deleted.
 type emptyDirStore struct{ store.Store }
 
 func (s emptyDirStore) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
@@ -236,7 +235,7 @@ func (s emptyDirStore) List(ctx context.Context, prefix, after string, delimited
 	}
 }
 
-// A restore includes the unarchived commits even if the newest epoch directory is empty.
+// An empty directory for the newest epoch must not keep a restore from finding the most recent commits.
 func TestEmptyNewestDirectory(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)

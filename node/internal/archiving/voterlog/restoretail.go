@@ -11,30 +11,30 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail holds a database's most recent commits in a form that anyone who can read the archive can
-// decrypt. It is stored as JSON in [archivevoter.Tail.Open].
+// restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost. It
+// is stored as JSON in [archivevoter.Tail.Open].
 //
-// The cluster's hosts read their own copy of the same commits, encrypted with a key that only they have. A
-// restore must work after all hosts are lost, so it cannot rely on that key. Storing the hosts' key in the
-// archive would be unsafe, because it also decrypts the Raft state.
+// It has its own encryption key, which is stored in the archive. The hosts' key must not be stored there,
+// because it also decrypts the Raft state.
 type restoreTail struct {
 	// Epoch and TXID identify the last stored commit. They are not encrypted. The commit's checksum is left
 	// out, because an unencrypted checksum would leak information about the database's content.
 	Epoch uint64 `json:"epoch"`
 	TXID  uint64 `json:"txid"`
-	// Key is the name of the object in the archive that contains the decryption secret for these commits.
+	// Key is an object name, not a secret. The named object in the archive contains the secret that decrypts
+	// the Sealed field.
 	Key string `json:"key"`
-	// Sealed is an encrypted [archivevoter.Tail] that lists the commits. The secret that decrypts it also
-	// decrypts the uploaded objects that the list refers to.
+	// Sealed is an encrypted [archivevoter.Tail], which lists a database's most recent commits. Large commits
+	// are stored as separate objects, encrypted with the same secret.
 	Sealed []byte `json:"sealed"`
 }
 
-// maxRestoreTail limits the decompressed size of [restoreTail.Sealed]. The list grows for as long as archiving
-// stalls, so the limit equals the one for the archive voter's entire state.
+// maxRestoreTail limits the decompressed size of a list of recent commits that a restore reads. The limit is
+// high because the list keeps growing while archiving is stalled.
 const maxRestoreTail = 256 << 20
 
-// deriveRestoreKey returns the key with which a restore decrypts unarchived commits. The result does not reveal
-// voterKey, the cluster's secret from which it is derived.
+// deriveRestoreKey derives a second encryption key from the cluster's secret voterKey. A restore uses the
+// second key to decrypt the most recent commits. That key does not reveal voterKey.
 func deriveRestoreKey(voterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
@@ -43,8 +43,7 @@ func deriveRestoreKey(voterKey []byte) []byte {
 	return key
 }
 
-// unarchived takes a list of a database's recent log records and removes the leading chunks that are already
-// archived.
+// unarchived returns the part of t, a list of recent commits, that is not fully archived yet.
 func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	t.Open = nil
@@ -54,8 +53,8 @@ func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// encodeRestoreTail takes a list of a database's recent commits and encrypts those that are not archived yet,
-// so that a restore can read them. It returns a JSON [restoreTail], or nil if all the commits are archived.
+// encodeRestoreTail encodes a database's recent commits as a JSON [restoreTail], the format that a restore
+// reads. It omits commits that are already archived, and returns nil if none remain.
 func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
@@ -80,11 +79,11 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 	return json.Marshal(o)
 }
 
-// publishRestoreKey uploads the secret with which a restore decrypts recent commits, and returns the object's
-// name.
+// publishRestoreKey uploads restoreKey to the archive, where a restore can find it after all hosts are lost. It
+// returns the object's name.
 //
-// The upload happens once per term as primary. In an encrypted archive, the object is encrypted to the
-// archive's public keys. Each term uploads it again, because that set of keys may have changed.
+// Each new primary uploads restoreKey once. An earlier upload is not reused, because the keys that encrypt the
+// archive may have changed.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()
@@ -98,8 +97,8 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the names of the objects that are needed to read the given commits. They are the uploaded
-// chunks of log records, and the objects that contain the secret for decrypting those chunks in a restore.
+// Referenced returns the names of the stored objects that are needed to read the given commits. This includes
+// objects that hold a decryption key.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {

@@ -10,7 +10,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A restore can read a list of unarchived commits that decompresses to more than the size of one record.
+// A restore can read a list of recent commits that exceeds 1 MiB after decompression.
 func TestLargeRestoreTail(t *testing.T) {
 	st := store.NewMemory(nil)
 	b := NewBuilder(Config{ID: "voter-x", Key: archivevoter.NewKey(),

@@ -10,30 +10,29 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// If the Archived position of an [archivevoter.Tail] (a database's recent log records) is zero, its first
-// transaction is a full copy of the database. The package comment explains when that is necessary.
+// An [archivevoter.Tail] lists a database's recent commits, which normally continue from an archived position.
+// If its Archived field is zero, the list starts with a complete copy of the database instead.
 
-// ErrTooLarge reports that a database is too large to upload in full to the archive voter (the object store
-// that casts the third vote). The upload would exceed the limit on the number of chunks.
+// ErrTooLarge reports that a database is too large for the object store that acts as third voter. That voter
+// needs a complete copy when the archive is too far behind.
 var ErrTooLarge = errors.New("the database is not archived and is too large for the archive voter; " +
 	"bring the other host back or wait for the archive to catch up")
 
 // Limits for uploading full databases.
 const (
-	// snapshotPartSize is the uncompressed size at which a chunk of a full database is uploaded and the next
-	// chunk starts.
+	// snapshotPartSize is the approximate size, before compression, of the pieces in which a database snapshot
+	// is uploaded.
 	snapshotPartSize = 8 << 20
-	// A full database is uploaded to the object store in chunks, and maxSnapshotParts limits their number. The
-	// limit is shared: the chunks of log records already collected for other databases count toward it.
+	// maxSnapshotParts limits the number of pieces in which a database snapshot is uploaded. Pieces that hold
+	// other databases' data count toward the same limit.
 	maxSnapshotParts = 500
 	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
 	// per database. The limits bound memory use.
 	snapshotConcurrency = 2
 )
 
-// firstPosition returns the position at which a list of log records starts. Normally that is the position just
-// before the first record. If the list begins with a full copy of the database, it is the position of that
-// copy.
+// firstPosition returns the database position at which a list of commits starts. If the list starts with a
+// snapshot, that is the snapshot's position.
 func firstPosition(t archivevoter.Tail) walstream.Position {
 	if t.Archived.IsZero() && len(t.Parts) > 0 {
 		return t.Parts[0].To
@@ -41,8 +40,8 @@ func firstPosition(t archivevoter.Tail) walstream.Position {
 	return t.Archived
 }
 
-// snapshotTail uploads the full database as one transaction. It returns the list of uploaded chunks, to which
-// the caller appends later log records.
+// snapshotTail starts a new list of commits by uploading a snapshot of the database. The snapshot is stored as
+// one transaction that writes every page.
 func (m *Builder) snapshotTail(ctx context.Context, db string) (t archivevoter.Tail, err error) {
 	select {
 	case m.snapshotSlots <- struct{}{}:

@@ -63,9 +63,8 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// Source.snapshot applies a list of recent commits to the archived database, and must return the state after
-// the last commit. The archive may already contain none, some or all of those commits, and may end at an epoch
-// change. A gap between the archive and the commits is an error.
+// Source.snapshot must build the newest database state by applying recent commits to the archived state. The
+// two may overlap, even across an epoch change, but a gap between them is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -88,10 +87,8 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// A primary whose peer is down stores its recent commits in an object store that acts as third voter. Normally
-// they continue from the regular archive. Here the primary's log starts after the archive ends, so the primary
-// must upload the full database along with them. A new primary and a restore must both be able to read that
-// upload.
+// If the archive ends before the primary's log starts, the primary must upload a complete copy of the database
+// with its recent commits. Both a new primary and a restore must be able to read that upload.
 func TestHoldsFullDatabase(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)
@@ -117,8 +114,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A database that was never archived can be restored from the full copy and the later commits in the archive
-// voter (the object store that casts the third vote).
+// A database can be restored before its first regular backup, using only the data in the object store that acts
+// as third voter.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
@@ -135,8 +132,8 @@ func TestRestoresUnarchived(t *testing.T) {
 	}
 }
 
-// When trim shortens a list of log record chunks, it must drop whole transactions. Here one transaction spans
-// three chunks. Dropping two would satisfy the size limit, but trim must drop all three.
+// Trimming a list of stored commits to its size limit must not leave part of a transaction behind. Here a
+// transaction is stored in three pieces, and all three must go.
 func TestTrimsWhole(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

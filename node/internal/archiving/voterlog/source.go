@@ -30,8 +30,8 @@ type Source struct {
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*TempDatabase, error)
-	// Dir is the directory for a temporary database file. The file is needed only if the primary uploaded a
-	// full copy of the database along with its recent commits.
+	// Dir is the directory for a temporary database file. It is used only when the stored commits start with a
+	// complete copy of the database.
 	Dir string
 }
 
@@ -52,8 +52,8 @@ func (s *Source) Dialer(ctx context.Context) (pull.Dialer, error) {
 	}, nil
 }
 
-// pipe is one end of a [net.Pipe] that, like a TCP connection, accepts a read deadline after the peer has
-// closed. The reader may still have buffered data to consume.
+// pipe wraps one end of a [net.Pipe] so that SetReadDeadline succeeds after the peer closes, as with TCP. An
+// error there would stop a buffered reader before it has consumed its data.
 type pipe struct{ net.Conn }
 
 func newPipe() (own, other net.Conn) {
@@ -73,15 +73,14 @@ func (p pipe) SetReadDeadline(t time.Time) error {
 type TempDatabase struct {
 	File   *os.File
 	Header walstream.Header
-	// Table holds the checksum of each page. It is nil while the temporary file is empty.
+	// Table holds the checksum of each database page. It is nil until the first transaction is written.
 	Table *pagesum.Table
 }
 
-// snapshot builds the newest state of the database. It starts from the archived state and applies the more
-// recent commits that s holds.
+// snapshot builds the newest state of the database, by applying recent commits on top of the archived state.
 //
-// Serving only the archived state would be unsafe. The requesting host replaces its database with the snapshot,
-// and would lose any later commits that it has already acknowledged.
+// The archived state alone is not enough. A node replaces its database with the snapshot, so it could lose
+// commits that it has already acknowledged.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -123,8 +122,8 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns the database to which the Source's commits are applied. That is the archived database, or an
-// empty one if the first transaction is a full copy of the database.
+// base returns the database on top of which recent commits are replayed. That is the archived database, or an
+// empty one if the commits begin with a complete copy.
 func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
 		return newTempDatabase(s.Dir)
@@ -211,7 +210,8 @@ func (s *Source) read(ctx context.Context, part archivevoter.Part) ([]byte, erro
 // maxObject limits the decompressed size of an object that holds log records.
 const maxObject = snapshotPartSize + walstream.MaxRecordSize
 
-// tailLog presents the commits of a [Source] as a [pull.Log], so that a pull server can serve them.
+// tailLog implements [pull.Log] for commits in an object store, so that a node can fetch them as if from
+// another node.
 type tailLog struct {
 	ctx context.Context
 	s   *Source

@@ -86,8 +86,8 @@ func (b *fixture) commit(pages int) {
 	}
 }
 
-// hold simulates a primary that stores all commits from its log in the object store. It saves the list of those
-// commits in b.held.
+// hold does what a primary does to get its commits acknowledged by the object store that acts as third voter.
+// It saves the resulting list of commits in b.held.
 func (b *fixture) hold() {
 	b.t.Helper()
 	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -172,9 +172,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// The commits that one primary has written to the object store must remain there in the next term. The stored
-// list must not grow forever, though. Its oldest chunks are dropped once they are archived and there are more
-// than maxRetainedParts.
+// A new primary must keep the list of commits that its predecessor wrote to the object store. Later, when the
+// list grows too long, entries that are already archived must be dropped.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {
@@ -198,8 +197,8 @@ func TestTailNeverShrinks(t *testing.T) {
 	b.checkRecords(b.archived)
 }
 
-// If the database cannot be read or an upload fails, Prepare returns the error and Held lists no commits for
-// the database.
+// If the database cannot be read or an upload fails, Builder.Prepare must return the error. None of the
+// database's commits may then count as stored.
 func TestCannotHold(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)
@@ -222,8 +221,8 @@ func TestCannotHold(t *testing.T) {
 	b.checkRecords(archived)
 }
 
-// Builder.Unneeded selects the objects to delete from the store. It must not select objects that contain stored
-// commits or belong to an upload in progress. It must select the objects that an aborted upload left behind.
+// Garbage collection must select the objects that an aborted upload left behind. It must spare the objects of a
+// successful upload, and of an upload in progress.
 func TestUnneeded(t *testing.T) {
 	b := newFixture(t)
 	b.commit(100)

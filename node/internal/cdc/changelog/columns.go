@@ -2,9 +2,9 @@ package changelog
 
 import "github.com/lsnode/lsnode/walstream/rows"
 
-// Columns returns the column names of each table as of the end of the change log. All names are converted to
-// lower case by [rows.Fold]. The names come from a private copy of the database that f maintains. Columns
-// returns [ErrNoLog] while that copy is unavailable.
+// Columns returns each table's column names, as of the last transaction that f has processed. All names are
+// converted to lower case by [rows.Fold]. Columns returns [ErrNoLog] if the schema cannot be read at the
+// moment.
 func (f *Feed) Columns() (map[string][]string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

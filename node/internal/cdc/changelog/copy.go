@@ -96,8 +96,8 @@ func (p *privateCopy) stage(txn *walstream.Txn) (*stagedTxn, error) {
 	return n, nil
 }
 
-// advance makes a staged transaction part of p, so that reads from p show its changes. The new pages stay in a
-// buffer until [privateCopy.write] saves them to the file.
+// advance applies a transaction to this copy of the database, so that reads see its changes. The new pages stay
+// buffered until [privateCopy.write] is called.
 func (p *privateCopy) advance(n *stagedTxn) {
 	maps.Copy(p.pending, n.pages)
 	p.count = n.count

@@ -81,15 +81,14 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find locates the place in the change log at which a client resumes, given the ID of the last event that it
-// received. If the client stopped inside a transaction, it resumes at the start of that transaction.
+// find locates where in the change log a client resumes, given the ID of the last event that it received. For
+// an event inside a transaction, that is the transaction's start.
 //
-// find returns [errBehind] if the log does not reach back that far. It returns [errUnknownPosition] if it
-// cannot determine which changes the client already has.
+// It returns [errBehind] if the change log does not reach back that far. It returns [errUnknownPosition] if it
+// cannot tell which changes the client has, as when a failover lost the client's last commit.
 //
-// The client's last commit may have been lost in a failover, so find compares checksums as well as epochs and
-// TXIDs. The change log may omit a transaction that changed no rows. find then uses the callback, which reports
-// whether the transaction log contains a position.
+// The callback reports whether a commit is in the transaction log. It is needed because the change log can omit
+// commits that changed no rows.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -97,8 +96,7 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	// matched is true while the scan is exactly where the client stopped. That is, the last entry scanned has
-	// the TXID and checksum of the position from which the client wants to resume.
+	// Whether the last change log entry read ends at the client's last commit, judging by TXID and checksum.
 	matched := false
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
@@ -120,22 +118,20 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// The client stopped partway through this transaction, so resume at the transaction's start. That does
-		// not work if this node has merged the transaction with others. Merging numbers the events differently,
-		// so the client's event number would point to the wrong row.
+		// The client stopped partway through this transaction, so resume at its start. This does not work for
+		// an entry that combines several transactions, because its events are numbered differently.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		// The change log has a gap here, and started over from a new copy of the database. Resume at this
-		// point, so that the client is sent the database's full content again.
+		// This entry marks a gap in the change log. Resume here: reading the entry makes the client start over
+		// with all rows.
 		case kind == entryReset:
 			return here, nil
-		// The client was reading from another node, which had merged several transactions into one set of row
-		// changes. The client stopped partway through that set. This node recorded the transactions separately,
-		// so it cannot determine which changes the client already has.
+		// The client stopped inside an entry that combined several transactions, but this node recorded them
+		// separately. There is no way to tell which changes the client already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -148,8 +144,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 
 // segmentFor returns the number of the last segment file that starts at or before pos, or 0 if there is none.
 //
-// Pass true to find the events of the transaction that ends at pos. A segment that starts exactly at pos has
-// only later transactions, so it is then excluded.
+// If the second argument is true, the segment must start strictly before pos. Use that to read the transaction
+// that ends at pos.
 func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,9 +160,8 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 // follows reports whether a client that stopped at pos can continue with the change log entry h without missing
 // any row changes. h must be the first entry that ends after pos.
 //
-// The simple case is an entry that starts from the same database content as pos. The entry may also start
-// later, because the change log omits transactions that change no rows. The callback must then confirm that pos
-// is in this node's transaction log, and so was not lost in a failover.
+// Commits that change no rows may have no entry, so h can start later than pos. In that case pos must be in
+// this node's transaction log, which proves that no failover lost it.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

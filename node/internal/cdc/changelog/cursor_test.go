@@ -37,9 +37,8 @@ func (l positionLog) Floor(_ string, limit walstream.Position) (walstream.Positi
 	return walstream.Position{}, false
 }
 
-// TestResumeNeedsProof checks that a reader can resume only from a position that the change log can verify as
-// part of its history. From any other position, the reader must be told to start over with all rows (a Begin
-// event).
+// TestResumeNeedsProof checks that a client can resume only where the change log can prove that no change is
+// missed. Elsewhere, such as after a commit lost in a failover, the client must start over with all rows.
 func TestResumeNeedsProof(t *testing.T) {
 	l := &store{dir: t.TempDir()}
 	t.Cleanup(func() { dbtest.Must(t, l.close()) })

@@ -39,9 +39,11 @@ type Database interface {
 	// Final returns the position of the last commit known to be durable on a quorum, which no failover can
 	// undo. The returned channel is closed when that position advances.
 	Final() (walstream.Position, <-chan struct{})
-	// CanPause reports whether the recording of row changes may stop at the given position while no client is
-	// reading them. A pause is safe only if other nodes also have the later transactions. This node must also
-	// keep those transactions until recording resumes.
+	// CanPause reports whether recording row changes may pause at the given position while no client is reading
+	// them.
+	//
+	// It may return true only if other nodes also have the later transactions, in case this node fails. This
+	// node must keep those transactions until recording resumes.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
@@ -82,16 +84,14 @@ type Feed struct {
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
-	// A new reader can ask for all existing rows, which have no commit time of their own. The time field
-	// supplies the timestamp for those events. It is initialized when the private copy of the database is
-	// opened or created, and then follows the last processed commit. Guarded by mu.
+	// Timestamp for the rows that a reader gets when it asks for all existing rows. It is normally the time of
+	// the last processed commit. Guarded by mu.
 	time  time.Time
 	store *store // the change log on disk; set once, before ready is closed
 
 	// Only the goroutine that calls Run uses the remaining fields.
 	//
-	// Row changes are computed against a private copy of the database. checkpointPos is the position that this
-	// copy had when it was last synced to disk.
+	// checkpointPos is the last commit that is synced to disk in the Feed's own copy of the database.
 	checkpointPos  walstream.Position
 	checkpointTime time.Time
 	// unsynced counts the bytes written to the [privateCopy] of the database since its last fsync.
@@ -107,11 +107,10 @@ func New(cfg Config) *Feed {
 }
 
 const (
-	// flushInterval is how long newly recorded row changes may stay buffered. After that, they are synced to
-	// the change log on disk, and their pages are written to the [privateCopy] of the database.
+	// flushInterval is how long newly recorded row changes may stay buffered before they are synced to disk.
 	flushInterval = 200 * time.Millisecond
-	// flushBytes is the amount of buffered database page data above which the feed flushes without waiting for
-	// flushInterval.
+	// flushBytes limits how much database page data is buffered. Above it, the buffer is written to disk
+	// without waiting for flushInterval.
 	flushBytes = spoolMemory / 2
 	// checkpointInterval is how often the [privateCopy] of the database is synced to disk and its position is
 	// saved. The sync comes sooner if checkpointBytes have been written to the copy. These checkpoints are
@@ -147,8 +146,7 @@ func (f *Feed) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		// Recording has stopped with an error, but old events must still expire. That is possible only if the
-		// change log has been opened.
+		// Delete expired events even while an error keeps new ones from being recorded.
 		if f.store != nil {
 			err = errors.Join(err, f.store.expire(f.cfg.KeepBytes, f.cfg.KeepFor))
 		}
@@ -212,8 +210,10 @@ func (f *Feed) run(ctx context.Context) (err error) {
 // paused reports whether the feed should leave new transactions unprocessed for now.
 func (f *Feed) paused() bool { return !f.HasReaders() && f.cfg.Database.CanPause(f.at) }
 
-// open opens the change log and the feed's private copy of the database, and brings the copy up to the end of
-// the change log. If either is missing or corrupt, the change log starts again from the current database.
+// open opens the change log and a private copy of the database, from which row changes are computed. It brings
+// the copy up to the end of the change log.
+//
+// If either is missing or corrupt, the change log is reset, and clients must read all rows again.
 func (f *Feed) open(ctx context.Context) error {
 	was, size, pages, err := f.readCheckpoint()
 	l, listErr := f.store, error(nil)
@@ -256,9 +256,10 @@ func (f *Feed) open(ctx context.Context) error {
 	return nil
 }
 
-// install switches f to a newly opened or rebuilt private copy of the database. The tracker, position and time
-// must describe that copy. The first call also stores the opened change log in f, and unblocks the readers that
-// are waiting for the log.
+// install makes c the copy of the database from which row changes are computed. The tracker, position and time
+// arguments must match c.
+//
+// The first call also makes the change log available to waiting readers.
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {
 	f.mu.Lock()
 	f.copy, f.tracker, f.at, f.time = c, tracker, at, when
@@ -270,7 +271,8 @@ func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walst
 	}
 }
 
-// closeCopy closes the feed's private copy of the database. The change log stays open for its readers.
+// closeCopy closes the copy of the database that f keeps for computing row changes. Clients can still read the
+// changes that are already recorded.
 func (f *Feed) closeCopy() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -341,12 +343,10 @@ func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	return nil
 }
 
-// flush makes the buffered row changes durable in the change log, and deletes expired events. It also writes
-// the buffered pages to the [privateCopy] of the database.
+// flush makes the buffered row changes durable, and deletes expired events.
 //
-// The copy is synced to disk less often: when enough time has passed, enough bytes were written, or force is
-// set. flush then also saves the position of the last transaction in the copy. An unchanged copy is not synced
-// again.
+// It also updates the copy of the database that f keeps for computing row changes. It syncs that copy only
+// occasionally, unless force is set.
 func (f *Feed) flush(force bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -375,8 +375,8 @@ func (f *Feed) flush(force bool) error {
 	return f.checkpoint()
 }
 
-// checkpoint syncs the feed's private copy of the database and records the copy's position in the checkpoint
-// file. The caller must hold f.mu.
+// checkpoint syncs the copy of the database that f keeps for computing row changes. It then saves the copy's
+// position, from which crash recovery starts. The caller must hold f.mu.
 func (f *Feed) checkpoint() error {
 	if err := f.copy.sync(); err != nil {
 		return err

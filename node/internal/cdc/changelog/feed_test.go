@@ -79,8 +79,8 @@ func TestFollow(t *testing.T) {
 					t.Errorf("%s had to begin %d times: %s", name, len(c.Begins), c.Begins)
 				}
 			}
-			// Once the second consumer has received the existing rows, both consumers must have received
-			// identical events.
+			// The second consumer starts with a copy of all rows. Every event that it gets after that copy must
+			// match what the first consumer got.
 			from := slices.IndexFunc(wanderer.Stream, func(s string) bool { return strings.Contains(s, " "+Complete+" ") }) + 1
 			first := slices.Index(reader.Stream, wanderer.Stream[from])
 			if first < 0 || !slices.Equal(reader.Stream[first:], wanderer.Stream[from:]) {
@@ -91,9 +91,10 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// crash returns a copy of the feed's directory as a crash would leave it, with a partly written transaction
-// at the end of the change log. It first waits for the checkpoint file, without which a restarted feed
-// would reset the change log.
+// crash copies f's files to a new directory and returns its path. The copy looks as it would after a crash in
+// the middle of recording a transaction.
+//
+// crash first waits until f has saved its position, because recovery is impossible without that.
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
 	dbtest.Within(t, f.ready, "a list of changes")
@@ -154,10 +155,9 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 	return c.Log.Since(db, after)
 }
 
-// TestLogTooShort checks that change data capture bridges a gap in the transaction log. The node records the
-// net effect of the missing transactions as one transaction. A client that stopped before the gap continues
-// normally. A client that stopped inside the gap, while it was following another node, must start over with all
-// rows.
+// TestLogTooShort checks that change data capture survives a gap in a node's transaction log. A consumer whose
+// last event is before the gap continues normally. A consumer whose last event is inside the gap must start
+// over with all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -174,9 +174,8 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	// One consumer reads the first 30 of 60 commits from the second node. The first node is stopped and misses
-	// all 60, so it later records them as one transaction. The consumer cannot resume in the middle of that
-	// transaction.
+	// This consumer reads 30 commits from the second node. The first node later combines them with 30 more into
+	// one transaction, so the consumer cannot resume on the first node.
 	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
@@ -210,10 +209,8 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.fixture.Snapshot(ctx)
 }
 
-// TestBeginsOnce checks that a transaction too large for the change log makes clients start over exactly once.
-// The change log must skip that transaction by restarting from a later snapshot of the database. The test
-// simulates a lagging follower, whose first two snapshots are too old. The change log must reject those, or it
-// would meet the same transaction and restart again.
+// TestBeginsOnce checks that a transaction too large for the change log makes clients start over only once.
+// This must hold even on a lagging follower, whose database snapshots do not include that transaction at first.
 func TestBeginsOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

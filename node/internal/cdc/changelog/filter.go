@@ -70,9 +70,10 @@ func (f *Feed) HasTable(name string) (bool, error) {
 	return len(unknown) == 0, nil
 }
 
-// SplitLists splits each name at its commas, unless the database has a table of that name. A client may
-// pass a list, "orders,customers", or a table name, "sales, 2025". If the schema cannot be read at the
-// moment, the result includes both the whole name and its parts, so that no row is missed.
+// SplitLists expands comma-separated lists of table names, such as "orders,customers". A string is left whole
+// if it is itself a table's name, such as "sales, 2025".
+//
+// If the schema cannot be read, the result has both the whole string and its parts, so that no row is missed.
 func (f *Feed) SplitLists(names []string) (tables []string) {
 	for _, name := range names {
 		if !strings.Contains(name, ",") {

@@ -27,13 +27,16 @@ const Start = "start"
 // heartbeat is the interval between heartbeat events.
 const heartbeat = 10 * time.Second
 
-// Follow calls the send callback for every event after a starting point, which the since argument gives. The
-// starting point is an event ID, a bookmark (a string that identifies a commit), [Start], or "" for new events
-// only. If tables is not empty, it selects the tables to report. If the change log cannot continue from the
-// starting point, the reader gets a [Begin] event and then all rows.
+// Follow streams change events to the send callback. If tables is not empty, only those tables are reported.
 //
-// Follow returns when ctx is canceled or the callback returns an error. It also fails if the starting point is
-// invalid, the change log is not ready in time, or the change log or a table cannot be read.
+// The since argument says where to start:
+//   - an event ID or a commit's bookmark: the events after it
+//   - [Start]: all existing rows, then new events
+//   - "": new events only
+//
+// If the events after that point are unavailable, Follow sends a [Begin] event and then all existing rows.
+//
+// Follow runs until ctx is canceled or an error occurs, including an error from the callback.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
 	return f.FollowFilter(ctx, since, Filter{Tables: tables}, send)
 }
@@ -101,7 +104,7 @@ func (l *store) position() walstream.Position {
 type reader struct {
 	feed   *Feed
 	filter Filter
-	// connected is the database's last quorum-committed position at the start of the call to Follow.
+	// The last commit that was known to be durable on a quorum when this client connected.
 	connected walstream.Position
 	send      func(Event) error
 	at        cursor
@@ -166,8 +169,8 @@ func (r *reader) startSnapshot(reason string) error {
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	// A client that asked only for new changes normally skips the commits made before it connected. Stop
-	// skipping them: the rows that it now gets may be older than those commits.
+	// The client is about to get all rows, and they may predate commits made before it connected. It now needs
+	// those commits, so stop skipping them.
 	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
@@ -271,8 +274,8 @@ func (r *reader) sendPart(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The client received this event before it reconnected. Count the event as sent, so that the client
-			// still gets the end of the transaction.
+			// The client received this event before it reconnected. Count it anyway, because the
+			// end-of-transaction event is sent only if the count is above zero.
 			r.sent++
 			continue
 		}
@@ -284,9 +287,8 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// This event forces all rows to be sent again. Do not send the event itself: its ID may record how
-			// far an earlier pass over the rows got. A client that reconnected with that ID would continue the
-			// abandoned pass.
+			// The client must start over with all rows. Drop this event, because a client that reconnected with
+			// its ID could resume instead of starting over.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

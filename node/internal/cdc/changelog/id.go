@@ -24,10 +24,11 @@ import (
 //	lsb1-…-0-746167-k0161
 //	             the WITHOUT ROWID table "tag" has been read up to a key
 //	lsb1-…-0-61--b_62_63
-//	             only some tables are being resent: now "a", then "b" and "c"
+//	             table "a" (61) is being resent; the "b" flag starts
+//	             the list of tables to resend next, named 62 and 63 in hex
 //
-// A node sometimes has to merge several transactions into one. The events of a merged transaction use the
-// bookmark of the commit before it:
+// If transactions are missing from a node's transaction log, the node records their net effect as one merged
+// transaction. Its events use the bookmark of the commit before it:
 //
 //	lsb1-…-0.17  the 17th event of the merged transaction
 //
@@ -36,8 +37,8 @@ import (
 type id struct {
 	at    walstream.Position
 	event int // event number within the transaction, or 0
-	// mergedEvent replaces the ordinary event number if this node merged several transactions into one, and is
-	// 0 otherwise. Such an event is numbered from the position before the merged transaction.
+	// mergedEvent is the event's number within an entry that combines several transactions, or 0 for other
+	// entries. If it is set, the ID's position is the commit before those transactions.
 	mergedEvent int
 	// scan records how far the client is in receiving the existing rows of tables. It is nil if the client is
 	// receiving only changes.

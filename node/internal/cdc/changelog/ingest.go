@@ -11,15 +11,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// ingest turns the logged transactions up to the given position into change events. If the transaction log has
-// a gap, ingest finds the changes by comparing the database with the feed's private copy of it. If a
-// transaction changes the page size, is too large or cannot be decoded, ingest restarts the change log from the
-// current database.
+// ingest turns the transactions up to the given position into change events.
+//
+// If some transactions are no longer available, it records their net effect instead. If a transaction cannot be
+// expressed as events, for example because it is too large, clients must start over with all rows.
 func (f *Feed) ingest(ctx context.Context, committed walstream.Position) error {
 	if f.cfg.Log.Last(f.cfg.Name).Epoch < committed.Epoch {
-		// The cluster has committed in a newer epoch, but this node's transaction log is still in an older one.
-		// Its last transactions may have been lost in the failover. Emit no change events until the log reaches
-		// the new epoch.
+		// This node has not caught up with a failover yet. Its log may end with transactions that the new
+		// primary does not have, so emit no change events for now.
 		return nil
 	}
 	err := f.ingestLogged(ctx, committed)
@@ -56,9 +55,10 @@ func (f *Feed) ingestLogged(ctx context.Context, committed walstream.Position) e
 	return nil
 }
 
-// ingestTxn appends the row changes of txn to the change log. It also applies txn to the private copy of the
-// database from which those changes are computed. Set merged if txn stands in for a run of transactions that
-// are missing from the transaction log.
+// ingestTxn appends the row changes of txn to the change log. It also applies txn to the copy of the database
+// that f keeps for computing row changes.
+//
+// The second argument is true if txn is the net effect of several transactions that are no longer available.
 func (f *Feed) ingestTxn(txn *walstream.Txn, merged bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()

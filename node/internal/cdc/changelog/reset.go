@@ -20,12 +20,11 @@ import (
 // chunkBytes is how many bytes are read at a time when two versions of a database are compared page by page.
 const chunkBytes = 1 << 20
 
-// reset restarts the change log from the current state of the database, and rebuilds the private copy from
-// which row changes are computed. Clients get a Begin event with the given reason, and then all rows.
+// reset makes the change log start over from a new snapshot of the database. Clients get a Begin event with the
+// given reason, and then all rows.
 //
-// If a transaction could not be processed, pass the position just before it. reset then waits until the
-// database is past that position. Otherwise a lagging follower could restart before the transaction and fail on
-// it again.
+// To skip a transaction that cannot be processed, pass the position just before it. reset then waits for a
+// snapshot that includes the transaction. On a lagging follower, the first snapshot may be too old.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -157,8 +156,7 @@ func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func
 // still in the state before the gap. catchUpByDiff compares that copy with the current database and records the
 // difference in the change log as one transaction.
 func (f *Feed) catchUpByDiff(ctx context.Context) error {
-	// Write the buffered pages to the feed's private copy of the database first, because the page comparison
-	// below reads only the copy's file.
+	// Write buffered pages to disk first, because the comparison below reads pages directly from the file.
 	if err := f.flush(false); err != nil {
 		return err
 	}
@@ -199,7 +197,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	// Sync the private copy of the database now. Crash recovery updates that copy from the transaction log,
-	// which lacks the changes that were just applied.
+	// Sync to disk now. Crash recovery could not redo these changes, because they came from comparing pages and
+	// not from the transaction log.
 	return f.flush(true)
 }

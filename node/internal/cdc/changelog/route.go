@@ -9,11 +9,11 @@ import (
 // errRestart means that the reader can continue only by receiving all rows again, in a new full snapshot.
 var errRestart = errors.New("restart the snapshot")
 
-// route decides what a client gets for an event of the given table. It returns the data to send, or nil to send
-// nothing. The third argument is the table's old name if the event is a rename, and empty otherwise.
+// route filters one change event for a client. It returns the data to send, or nil to send nothing. The third
+// argument is the table's old name if the event is a rename.
 //
-// An event can also make it necessary to resend existing rows. route schedules that for a single table, or
-// returns errRestart if the client must start over with all tables.
+// Some events, such as schema changes, mean that rows must be sent again. route schedules that for one table,
+// or returns errRestart if the client must start over with all tables.
 func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	if was != "" {
 		return r.routeRename(table, was, event)
@@ -23,17 +23,16 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// The client has yet to receive this table's existing rows. They will include this change, so skip the
-		// event.
+		// This table's rows have yet to be sent and will include this change, so skip the event.
 		//
-		// If only some tables are being resent, the client may still have an old version of this table. It must
-		// then get a DROP TABLE.
+		// A DROP TABLE is the exception when tables are being resent. The client may hold rows from before, and
+		// must delete them.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
 		return nil, nil
-	// The table's rowids were reassigned as 1, 2, 3 and so on. A client can renumber its own rows to match only
-	// if it has all of them. This client is still receiving the table, so send the table again from its start.
+	// The table's rowids were reassigned while its rows were being sent to a client. The client cannot renumber
+	// an incomplete table, so send the table again.
 	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
 	// The client is partway through receiving this table's existing rows, and a schema change may have
@@ -44,15 +43,12 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	return event, nil
 }
 
-// routeRename returns the data to send to a client for a table rename, or nil to send nothing. Normally that is
-// the unchanged event.
+// routeRename returns the event to send to a client when a table is renamed, or nil to send nothing.
 //
-// A client cannot follow a rename if it subscribes to only one of the two names, or is still waiting for rows
-// under either name. The rename then becomes two steps: drop the old table, and send all rows of the new one.
-// Each step applies only if the client subscribes to that name.
+// A client that subscribes to both names and has all the rows gets the rename itself. Other clients see the old
+// table dropped and the new one sent in full, as far as they subscribe to each.
 //
-// routeRename returns errRestart if the client must start over with all tables. That happens if it was in the
-// middle of receiving all tables, or if too many tables are waiting to be resent.
+// It returns errRestart if the client must start over with all tables.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {

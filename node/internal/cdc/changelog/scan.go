@@ -9,17 +9,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// scanPos records how far a client is in receiving the existing rows of tables. Normally all tables are sent,
-// in name order, so those that sort before the current table are done. In a backfill, only an explicit list of
-// tables is sent.
+// scanPos tracks the progress of sending a database's existing rows to a client. Normally all tables are sent,
+// in name order. If backfill is set, only selected tables are sent.
 //
 // A scanPos is immutable once it is in use, so comparing pointers detects a change.
 type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last primary key read from a WITHOUT ROWID table. Event IDs from older lsnode versions have no
-	// key. They mark such a table as finished by setting begun and leaving key empty.
+	// key is the last primary key read from a WITHOUT ROWID table. Older lsnode versions did not record it. If
+	// such a table is marked as started but has no key, it counts as finished.
 	key rows.Cursor
 
 	backfill bool
@@ -28,13 +27,12 @@ type scanPos struct {
 	queue []string
 }
 
-// maxQueueBytes keeps event IDs short. When individual tables are resent to a client, each event ID lists the
-// tables still to come, so that the client can resume. If their names total more than maxQueueBytes, the client
-// starts over with all its tables instead.
+// maxQueueBytes keeps event IDs short. A client can ask to receive some tables again, and their names are then
+// stored in its event IDs. If the names exceed this size, it receives all its tables instead.
 const maxQueueBytes = 160
 
-// pending reports whether a client is still waiting for the first existing row of the given table. Changes to
-// such a table need not be sent, because the rows will include them when they are read. p may be nil.
+// pending reports whether the given table is still waiting its turn to be copied to a client. Changes to such a
+// table need not be sent, because the copy will include them. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -45,8 +43,7 @@ func (p *scanPos) pending(table string) bool {
 	return rows.Fold(table) > p.table
 }
 
-// reading reports whether the given table is the one whose rows the snapshot is currently sending. p may be
-// nil.
+// The reading method reports whether the given table is currently being copied to a client. p may be nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
 // enter returns a copy of p that points to the start of the given table. The name must be in lower case.
@@ -55,9 +52,10 @@ func (p *scanPos) enter(table string) *scanPos {
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// including adds a table to those whose existing rows are still to be sent. It returns the result and does not
-// modify p, which may be nil. It returns false if the table cannot be added, in which case the client must
-// start over with all tables.
+// The including method returns p extended so that the given table is also copied to the client. It does not
+// modify p, which may be nil.
+//
+// It returns false if the table cannot be added. The client must then start over with all tables.
 func (p *scanPos) including(table string) (*scanPos, bool) {
 	if p.pending(table) {
 		return p, true
@@ -79,22 +77,23 @@ func (p *scanPos) including(table string) (*scanPos, bool) {
 	return &next, size <= maxQueueBytes
 }
 
-// move summarizes the rows of one table whose rowids decreased in a transaction while their values stayed the
-// same. VACUUM or a table rebuild can cause that if the primary key is not the rowid. Clients are not told
-// about such rows. A client that is partway through receiving the table in rowid order could therefore miss
-// them.
+// move summarizes the rows of one table that a transaction, such as VACUUM, moved to lower rowids without
+// changing their values.
+//
+// Such moves produce no change events. A scan in rowid order would miss a row that moves into the part already
+// scanned.
 type move struct {
 	Table string `json:"table"`
-	// From is the highest rowid that any of the moved rows had before the transaction.
+	// From is the highest old rowid among the rows whose rowid a transaction decreased.
 	From int64 `json:"from"`
-	// To is the lowest rowid that any of the moved rows has after the transaction.
+	// To is the lowest new rowid among the rows whose rowid a transaction decreased.
 	To int64 `json:"to"`
 }
 
-// after returns where to continue reading a table's existing rows after the change log entry h. Rows are read
-// in rowid order. Suppose that reading has reached rowid 50 and a transaction moves row 60 to rowid 10: that
-// row would be missed. If h may describe such a move, the result is rewound to include the row. Reading a row
-// twice is harmless. p may be nil.
+// The after method returns where a table scan continues after the transaction h. p may be nil.
+//
+// Suppose the scan is at rowid 50, and the transaction moves row 60 to rowid 10. The scan must go back, or it
+// would miss that row. When in doubt it goes back, because reading a row twice is harmless.
 func (p *scanPos) after(h head) *scanPos {
 	if p == nil || !p.begun || p.key != "" {
 		return p
@@ -115,12 +114,13 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
-// WithBackfill extends an event ID with a request to send the given tables again. Pass the result to
-// [Feed.Follow], which then resumes after that event. For each table, the client gets a [Schema] event and then
-// the rows, interleaved with ongoing changes. A [Complete] event follows the last table.
+// WithBackfill returns an event ID that makes [Feed.Follow] resume after the given event and also resend the
+// given tables.
 //
-// An ID cannot hold every such request: the names may be too long, for example. WithBackfill then returns
-// [Start], which requests all rows of all the client's tables.
+// For each table, the client gets a [Schema] event and then the rows, interleaved with ongoing changes. A
+// [Complete] event follows the last table.
+//
+// If the tables cannot be encoded in an ID, WithBackfill returns [Start], which resends all tables.
 func WithBackfill(since string, tables ...string) (string, error) {
 	if since == Start {
 		return Start, nil

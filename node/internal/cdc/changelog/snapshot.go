@@ -28,23 +28,24 @@ type snapshotChunk struct {
 	events []snapshotEvent
 }
 
-// snapshotEvent carries one existing row, or one table definition, to a client. Its scan field records where
-// reading continues after this event.
+// snapshotEvent is one row or table definition that is sent while a database's content is copied to a client.
+// It also records how far the copying has progressed.
 type snapshotEvent struct {
 	kind string
 	data []byte
 	scan *scanPos
 }
 
-// sendChunk reads the next chunk of existing rows for a snapshot. It first sends the changes that were logged
-// before that read, and then the rows. A change may thus reach the consumer before the snapshot has sent the
-// changed row. That is harmless if the consumer upserts, because the snapshot later sends the row with that
-// change applied.
+// sendChunk sends the next batch of rows while a database's content is copied to a client. It first sends the
+// change events that are older than the batch.
+//
+// A client can get a change event for a row that it has not received yet. That is harmless if the client
+// upserts, because the row arrives later with the change applied.
 func (r *reader) sendChunk(ctx context.Context) error {
 	next, err := r.feed.readChunk(r.id.scan, r.filter)
 	if errors.Is(err, errNoCopy) {
-		// Rows are read from a private copy of the database, which is unavailable at the moment. Wait, and let
-		// the caller try again. If the copy has to be rebuilt, the client starts over with all rows.
+		// The file from which rows are read is being reopened or rebuilt. Wait a moment, and return nil so that
+		// the caller retries.
 		select {
 		case <-r.feed.store.grown():
 			return nil
@@ -62,8 +63,8 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		// The chunk of rows that was just read is out of date: a change before it, such as a table rename,
-		// altered which rows the client needs next. Discard the chunk; the next call reads a new one.
+		// One of the changes just sent, such as a table rename, affects which rows the client needs next.
+		// Discard this batch of rows; the next call reads a new one.
 		return nil
 	}
 	for _, e := range next.events {
@@ -82,12 +83,12 @@ func (r *reader) sendChunk(ctx context.Context) error {
 // Completed returns the event that ends a snapshot, with the given ID.
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
-// errNoCopy means that existing rows cannot be read at the moment. They come from a private copy of the
-// database, which is being reopened or rebuilt.
+// errNoCopy means that a [Feed] cannot read table rows at the moment, because it is reopening or rebuilding its
+// own copy of the database.
 var errNoCopy = errors.New("the private copy is being created")
 
-// readChunk reads the next batch of existing rows for a client, starting at the given position. No transaction
-// is processed during the call, so the rows reflect exactly the changes that are in the change log.
+// readChunk reads the next batch of table rows to copy to a client. The change log cannot advance during the
+// call, so the rows reflect exactly the changes logged so far.
 func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -97,8 +98,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// Finish the partly sent table before starting another. The loop below goes in name order, so it could
-	// otherwise switch to a waiting table with an earlier name.
+	// Finish reading the current table first. The loop below goes in name order, so it could otherwise start
+	// another table too early.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err

@@ -108,10 +108,9 @@ func TestSnapshotWhileRowsMove(t *testing.T) {
 	}
 }
 
-// TestSnapshotAcrossOldEntries checks when a half-sent table must be sent again from its start. Rows are sent
-// in rowid order, so a row can be missed if its rowid decreases. Log entries from earlier lsnode versions do
-// not say whether that happened, so they force a restart. Newer entries list the rowid changes, and harmless
-// ones must not cause a restart.
+// TestSnapshotAcrossOldEntries checks when a table scan must restart because rowids may have changed. A
+// transaction recorded by an older lsnode version forces a restart, because it does not list rowid changes.
+// Harmless rowid changes must not force one.
 func TestSnapshotAcrossOldEntries(t *testing.T) {
 	p := &scanPos{table: "s", begun: true, rowid: 50}
 	if got := p.after(head{}); got.begun || got.table != "s" {
@@ -124,8 +123,8 @@ func TestSnapshotAcrossOldEntries(t *testing.T) {
 	}
 }
 
-// In a snapshot of a WITHOUT ROWID table every row has its own event ID, so an interrupted snapshot resumes
-// without repeating rows.
+// A client that is interrupted while copying a WITHOUT ROWID table must be able to resume without receiving any
+// row twice.
 func TestSnapshotWithoutRowid(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -145,9 +144,8 @@ func TestSnapshotWithoutRowid(t *testing.T) {
 	if len(c.Stream) != 1203 || len(ids) != 1203 {
 		t.Errorf("%d events with %d IDs, want 1203", len(c.Stream), len(ids))
 	}
-	// Event IDs from earlier lsnode versions must still work. For a WITHOUT ROWID table, they record only "not
-	// started" or "finished". The first ID below means "not started", so all rows are sent. The second ends in
-	// a dummy number that means "finished", so no rows are sent.
+	// Event IDs from older lsnode versions must still work. The first ID means that the table is not started,
+	// and the second that it is finished. Both counts include one final "complete" event.
 	for suffix, want := range map[string]int{"-0-746167-": 1201, "-0-746167-8000000000000000": 1} {
 		c.last, c.Stream = w.At().Bookmark()+suffix, nil
 		if c.read(f, Filter{}, nth(1, Complete)); len(c.Stream) != want {
@@ -230,8 +228,8 @@ func TestWithBackfill(t *testing.T) {
 	for _, c := range []struct{ since, table, want string }{
 		{Start, "a", Start},
 		{at + "-3", "A", at + "-3---b_61"},
-		// The client is receiving all tables in name order and is at "b" (hex 62). It will get "c" anyway, so
-		// requesting "c" leaves its event ID unchanged.
+		// This ID says that the client is copying all tables in name order and has reached "b" (hex 62). Table
+		// "c" is still to come, so asking for it changes nothing.
 		{at + "-0-62-", "c", at + "-0-62-"},
 		{at + "-0-62-", "a", Start},
 		{at + "-0-62-8000000000000001-b_63", "b", at + "-0---b_63_62"},
@@ -245,8 +243,8 @@ func TestWithBackfill(t *testing.T) {
 	}
 }
 
-// A slow reader whose unread events were removed from the change log gets a Begin event and all rows, not an
-// error.
+// If events expire before a slow client reads them, the client must not get an error. It must be told to start
+// over, and receive the database's content again.
 func TestSlowReaderIsReset(t *testing.T) {
 	w := newFixture(t)
 	w.Commit("CREATE TABLE t(v)", false)
@@ -269,8 +267,8 @@ func TestSlowReaderIsReset(t *testing.T) {
 	c.expect(w, 2)
 }
 
-// Old events are removed from disk even if nothing more is written. A consumer that had already received the
-// removed events can resume without being sent all rows again.
+// Old events must be removed from disk even if nothing more is written. Their removal must not keep an
+// up-to-date consumer from resuming.
 func TestEventsExpireWhileIdle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -361,7 +359,7 @@ func TestUniqueConstraint(t *testing.T) {
 		}
 	}
 	var changes []change
-	// Test the first method: this consumer applies each change with INSERT OR REPLACE as it reads.
+	// This consumer applies each change with INSERT OR REPLACE, which must avoid the UNIQUE violation.
 	replacing.read(f, Filter{}, func(e Event) bool {
 		if e.Type == Change {
 			changes = append(changes, change{})

@@ -56,8 +56,8 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset empties the spool and invalidates the slices returned by read. It normally keeps the memory buffer for
-// reuse. It frees a buffer of more than 1 MiB that has been idle since the previous reset.
+// reset empties s and invalidates the slices returned by read. It keeps the memory buffer for reuse, unless the
+// buffer is over 1 MiB and was already empty.
 func (s *spool) reset() {
 	if s.file != nil {
 		_ = s.file.Close() // the file is unlinked, so closing discards it

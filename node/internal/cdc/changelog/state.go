@@ -9,8 +9,8 @@ import (
 // State is the status of a [Feed] and its change log.
 type State struct {
 	At walstream.Position // position processed so far; zero if there is no change log yet
-	// Err says why the feed cannot process transactions, or is empty. The reason is an error, or that the feed
-	// is creating its private copy of the database.
+	// Err explains why row changes cannot be recorded at the moment, or is empty. The cause may be routine,
+	// such as copying the database at startup.
 	Err   string
 	Bytes int64     // Size of the change log on disk.
 	Since time.Time // approximate start of the retained history

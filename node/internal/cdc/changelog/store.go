@@ -26,15 +26,16 @@ import (
 // A transaction normally consists of an entryHead, one or more entryParts with its events, and an entryEnd.
 // Recovery truncates an incomplete transaction at the end of the last segment.
 //
-// Some transactions, such as VACUUM, move rows to lower rowids without changing their values. No event reports
-// that, so an extra entryHead summarizes the moves (see [move]). There are thus two more layouts:
+// Some transactions, such as VACUUM, move rows to lower rowids. A client that is copying a table in rowid order
+// could miss those rows, so the moves are listed in an entryHead. They are known only when the transaction
+// ends, which gives two more layouts:
 //
 //	entryHead entryPart... entryHead entryEnd   events and moved rows
 //	entryHead entryEnd                          moved rows only
 const (
 	entryMark = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
-	// entryReset marks a break in the change log. Changes before it may be missing, so a client that reaches it
-	// must discard its data and receive all rows again.
+	// entryReset marks a point where some row changes may have gone unrecorded. A client cannot stay in sync
+	// across it, and must receive all rows again.
 	entryReset      = 'A'
 	entryHead       = 'T' // start of a transaction
 	entryPart       = 'E' // events of the transaction, one per line
@@ -46,14 +47,12 @@ const (
 	segmentSuffix   = ".changes"
 )
 
-// head is the JSON payload of a change log entry that records a database position. Most such entries start a
-// transaction (entryHead). The others advance the position when there are no row changes to report (entryMark),
-// or tell clients to start over (entryReset).
+// head is the JSON payload of three kinds of change log entry: entryHead, entryMark and entryReset.
 type head struct {
 	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
-	// Post is the database position after the transaction. An entryMark or entryReset has no transaction, and
-	// stores the current position here.
+	// The database position that the change log reaches with this entry. For a transaction, it is the position
+	// after the commit.
 	Post walstream.Position `json:"post"`
 	// Commit time of the transaction or, in a segment's first entry, the segment's creation time. In Unix
 	// milliseconds.
@@ -64,12 +63,13 @@ type head struct {
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is false in entries from earlier lsnode versions, which did not write the Moves field. In
-	// such an entry, an empty Moves does not prove that the rowids stayed the same.
+	// TracksMoves is true if the lsnode version that wrote this record lists decreased rowids in the Moves
+	// field. If it is false, an empty Moves proves nothing.
 	TracksMoves bool `json:"tracks_moves,omitempty"`
-	// Moves summarizes, per table, the rows whose rowids decreased while their values stayed the same, as in a
-	// VACUUM. The moves are known only at the end of a transaction, so they are stored in an extra header
-	// there.
+	// Moves summarizes, per table, the rows that the transaction moved to lower rowids without changing their
+	// values. A scan in rowid order could miss those rows.
+	//
+	// It is set only in a header that is written at the end of the transaction.
 	Moves []move `json:"moves,omitempty"`
 }
 
@@ -307,9 +307,8 @@ func (l *store) rollback() error {
 	return l.file.Truncate(l.size)
 }
 
-// mark advances the change log to the given position by committing an entry without events. It does nothing if
-// the change log is already there. Transactions that produce no events usually leave no entry, so without mark
-// the change log's position would fall behind.
+// The mark method records that the change log is complete up to the given position. This is needed after
+// transactions that change no rows, because they usually leave no entry.
 func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil

@@ -95,9 +95,10 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// moved is called for a row whose rowid changed while its values stayed the same. If the rowid decreased, it
-// records the move, because a client that is receiving the table in rowid order could miss the row. It ignores
-// the shadow tables of virtual tables.
+// The moved method notes a row whose rowid decreased while its values stayed the same. A client that is copying
+// the table in rowid order uses the note to go back for the row.
+//
+// It ignores the shadow tables of virtual tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return
@@ -121,8 +122,8 @@ func (w *writer) writeChange(row []byte) error {
 	return w.writeLine(Change, "", debezium.AppendOrder(row, w.source.TXID, w.total, count.Events))
 }
 
-// endTable writes the inserts and updates of the current table. They were held back until now so that the
-// table's deletes come first.
+// endTable emits the current table's buffered inserts and updates. They follow the table's deletes, so that a
+// client frees a unique value before another row reuses it.
 func (w *writer) endTable() error {
 	for at := int64(0); at < w.deferred.size; {
 		b, err := w.deferred.read(at, 4)
@@ -177,8 +178,7 @@ func (w *writer) flush() error {
 }
 
 // end commits the transaction to the change log. A transaction without events is left out, unless it moved rows
-// to lower rowids. A client that is partway through reading the table in rowid order must then go back, or it
-// could miss those rows.
+// to lower rowids. A client that is copying a table needs that information to avoid missing rows.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

@@ -59,8 +59,8 @@ func (o object) append(b []byte) []byte {
 // column values.
 type rowEvent struct {
 	envelope object
-	// source is the event's "source" object without its per-column notes, such as the list of base64-encoded
-	// columns. Editing the columns can invalidate those notes, so encode regenerates them.
+	// The event's "source" JSON object, minus the members that describe column encodings. Those members are
+	// regenerated when the event is encoded again.
 	source        object
 	before, after []column // the row before and after the change; nil if the event has null there
 }
@@ -85,11 +85,11 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes the "before" or "after" row of an event. It looks up each column's encoding in the event's
-// "source" object, where "base64", for example, lists the base64-encoded columns.
+// parseImage decodes the "before" or "after" row of a change event. The event's "source" object says how each
+// column is encoded.
 //
-// The old row can have its own lists. With the suffix "_before", parseImage tries "base64_before" first and
-// falls back to "base64".
+// For the "before" row, pass "_before" as the suffix argument. A member such as "base64_before" then takes
+// precedence over "base64".
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {

@@ -11,8 +11,8 @@ type columnForm struct {
 // formFields are the JSON fields in an event's "source" object that tell a client how to decode column values.
 // For example, "base64" lists the base64-encoded columns.
 //
-// The fields apply to both the old and the new row. If the two rows differ in this respect, the old row gets
-// its own field, such as "base64_before".
+// If an update's old row is encoded differently from its new row, an extra field such as "base64_before"
+// describes the old row.
 var formFields = []struct {
 	name   string
 	encode func([]columnForm) []byte

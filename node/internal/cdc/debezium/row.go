@@ -54,8 +54,8 @@ func AppendOrder(b []byte, txid uint64, total, inTable int) []byte {
 	return append(b, `}}`...)
 }
 
-// End is the closing brace for a row event that belongs to no transaction, such as a row read by a snapshot.
-// Other row events are closed by [AppendOrder].
+// End closes the JSON object that [Source.AppendRow] leaves open. For an event that belongs to a transaction,
+// use [AppendOrder] instead.
 const End = `}`
 
 // append appends the "source" object without its closing brace.
@@ -73,8 +73,8 @@ func (s *Source) append(b []byte, table string) []byte {
 type image struct {
 	t   *rows.Table
 	row []rows.Value
-	// forms has an entry for each column that a client cannot decode from its JSON value alone. For example, a
-	// base64-encoded blob looks like text.
+	// Decoding hints for the columns whose JSON value is ambiguous. For example, a base64-encoded blob looks
+	// like text.
 	forms []columnForm
 }
 

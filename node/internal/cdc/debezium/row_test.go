@@ -23,8 +23,8 @@ func encode(before, after []rows.Value) []byte {
 	return append(testSource.AppendRow(nil, &rows.Event{Op: rows.Update, Table: testTable, Before: before, After: after}), End...)
 }
 
-// expectForms checks that event is valid JSON and describes its value encodings as expected. The want argument
-// is the exact JSON text that must end the event's "source" object, after the "commits" member.
+// expectForms checks that event is valid JSON, and that its "source" object ends with the expected text. That
+// text holds decoding hints, such as the list of base64-encoded columns.
 func expectForms(t *testing.T, event []byte, want string) {
 	t.Helper()
 	_, got, _ := strings.Cut(string(event), `"commits":1`)

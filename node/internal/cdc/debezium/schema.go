@@ -38,8 +38,8 @@ func IsDrop(event []byte) bool {
 	return bytes.Contains(event, []byte(`"tableChanges":[{"type":"DROP"`))
 }
 
-// DropInstead builds a DROP TABLE event to send in place of another schema event, such as a rename. The new
-// event has the same database, transaction and time as the original.
+// DropInstead turns a schema event into a DROP TABLE event with the same database, transaction and time. It is
+// used, for example, when a table is renamed to a name that a client does not subscribe to.
 func DropInstead(event []byte, table string) ([]byte, error) {
 	var e struct {
 		Source struct {

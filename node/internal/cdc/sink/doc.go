@@ -14,8 +14,10 @@
 // ID on every node.
 //
 // A receiver that is added for an existing database gets only new changes. With the option from=start, it first
-// gets the existing rows. That option also sends the existing rows of tables that the receiver selects later.
-// To detect those tables, the offset records which tables and columns were selected.
+// gets the existing rows.
+//
+// A receiver can be limited to certain tables and columns. If a table is added to that list later, from=start
+// also sends that table's existing rows. The offset includes the list, so that such additions can be detected.
 //
 // A receiver never silently misses events. If it falls behind the change log's retention, or its offset is
 // missing, it gets a "begin" event. That event tells it to discard its data, and all rows follow.
