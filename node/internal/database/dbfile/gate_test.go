@@ -33,8 +33,7 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 6: %v", err)
 	}
-	// The gate rejects epochs below the highest one it has been given, which is 6. Giving it a lower epoch
-	// afterwards must not let epoch 5 back in.
+	// A late promise for epoch 4 must not undo the promise for epoch 6.
 	g.Promise(4)
 	if _, err := g.Enter(5); !errors.Is(err, ErrPromised) {
 		t.Errorf("epoch 5 after promising 4 late: %v", err)
@@ -47,13 +46,12 @@ func TestGateRefusesLowerEpochs(t *testing.T) {
 		release()
 	}
 	refused := make(chan struct{})
-	// This call needs the gate's lock, so it would hang if the rejected requests above had left the lock held.
+	// Promise would hang here if a failed call to Enter had leaked its lock.
 	go func() { defer close(refused); g.Promise(8) }()
 	dbtest.Within(t, refused, "promise after refusals")
 }
 
-// When the gate advances to a new epoch, it cancels work that is running for older epochs. Work for the new
-// epoch continues.
+// Promising epoch 6 cancels the contexts for epoch 5, but not those for epoch 6.
 func TestPromiseEndsWhatIsUnderALowerEpoch(t *testing.T) {
 	g := NewGate()
 	lower, cancel := g.WithEpoch(t.Context(), 5)

@@ -30,8 +30,8 @@ func TestLag(t *testing.T) {
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.ObservePrimary(dbtest.At(1, 12), second(4))
-	// The primary reports position 15 before the replica has reached position 12. The report of 12 must be
-	// remembered, so that the lag drops when the replica reaches 12.
+	// The primary moves from 12 to 15 while the replica is still at 10. Reaching 12 must nevertheless reduce
+	// the replica's lag.
 	p.ObservePrimary(dbtest.At(1, 15), second(5))
 	check("behind", second(6), 5*time.Second, 5)
 	p.SetVisible(dbtest.At(1, 12))

@@ -32,9 +32,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// The cluster may already have some of the commits in this node's transaction log, so the number of lost
-	// commits is unknown. Report a low estimate: the number of commits that never reached the log, but at least
-	// one.
+	// Other nodes may have received the logged commits, so report only the unlogged ones as lost, but at least
+	// one. The count is an estimate.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -46,8 +45,8 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err == nil {
 		err = d.Quarantine.KeepBranch(filepath.Base(path), branch)
 	}
-	// The lost commits are already saved, so this error is not fatal. All that is missing is the old content of
-	// the changed pages, which helps an operator see what the lost commits changed.
+	// The quarantine directory already has its copy of the database, so this error is not fatal. The operator
+	// merely cannot compare that copy with the earlier state.
 	if err != nil {
 		d.Logger.Warn("cannot save the database's state before the quarantined commits", "database", d.Name, "error", err)
 	}
@@ -69,9 +68,10 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application commits in the transaction log between two positions, and reports whether
-// the count is exact. It leaves out the transactions that lsnode creates itself to force a schema reload. They
-// are recognizable because they record no location in the WAL.
+// countLost counts the application's commits in the transaction log between two positions. It skips lsnode's
+// own commits.
+//
+// The count is inexact if the log is unreadable, or if one log entry may stand for several commits.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
 	count, exact = walstream.CommitsBetween(from, last), true
 	if count == 0 {
@@ -79,7 +79,7 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	}
 	for txn, err := range d.TXLog.Since(d.Name, from) {
 		if err != nil {
-			// The rest of the log is unreadable, so return the number of commits as an estimate.
+			// The log is unreadable, so the count is only an estimate.
 			return count, false
 		}
 		exact = exact && !txn.Uncounted
@@ -90,9 +90,7 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	return count, exact
 }
 
-// setEntryTimes records when a set of lost commits was made, as far as that is known. The lost commits are
-// those after the given position. The times go into the metadata that is saved with those commits in the
-// quarantine directory.
+// setEntryTimes fills in when the commits in a quarantine entry were made, as far as that is known.
 func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {
@@ -130,8 +128,8 @@ func (d *Database) RefreshQuarantined() {
 	d.Progress.SetQuarantined(sums[d.Name])
 }
 
-// ReportLostCommits logs an error if the logged commits after the given position are about to be discarded
-// without a copy in quarantine. That happens if the database file was removed while lsnode was not running.
+// ReportLostCommits logs an error about unreplicated commits that cannot be saved because their database file
+// was removed while lsnode was not running. The given position is the last commit that survives.
 func (d *Database) ReportLostCommits(cut walstream.Position) {
 	last := d.TXLog.Last(d.Name)
 	lost := d.lostCommits(cut, last)

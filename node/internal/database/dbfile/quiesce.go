@@ -11,9 +11,10 @@ import (
 
 const (
 	pathPollInterval = 50 * time.Millisecond
-	// replaceTimeout and overwriteTimeout limit the wait for another program to finish replacing or overwriting
-	// the database file. replaceTimeout is shorter because a replacement file may never stop changing: it is
-	// not read-only yet, so applications can keep writing to it.
+	// replaceTimeout limits the wait for another program to move a new database file into place. It is short
+	// because applications may write to the new file indefinitely.
+	//
+	// overwriteTimeout limits the wait for a program that overwrites the existing file.
 	replaceTimeout   = 3 * time.Second
 	overwriteTimeout = 10 * time.Second
 )
@@ -35,9 +36,10 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 	return d.pollPath(ctx, sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal").Ended)
 }
 
-// pollPath waits until the callback returns true or ctx is done. It is used while another program is replacing
-// the database file. If this node is blocking writes at the database's path, each poll extends the block to any
-// new file that has appeared there.
+// pollPath waits until the callback returns true or ctx is done.
+//
+// Another program may replace the database file during the wait. If [Database.holdPath] is in effect, each poll
+// locks writers out of the new file.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

@@ -10,13 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Recognise adopts an existing file as the replica if the cluster's database once had exactly the same content,
-// and reports whether it did. The lookup callback maps the file's checksum to a position in the cluster's
-// history. An adopted file catches up from that position; any other file is left unchanged. Recognise does
-// nothing if this node already has a log of the database.
+// Recognise tries to reuse an existing file as the replica, and reports whether it did. The file must equal
+// some past state of the cluster's database. This helps if the file was copied to several hosts, or if it
+// outlived the node's data directory.
 //
-// It is meant for a replica whose data directory was lost, and for an ordinary file that was copied to several
-// hosts.
+// Recognise leaves any other file unchanged. It does nothing if this node already has a transaction log for the
+// database.
 func (d *Database) Recognise(ctx context.Context, lookup ChecksumLookup) (known bool, err error) {
 	if !d.TXLog.Last(d.Name).IsZero() {
 		return false, nil

@@ -35,8 +35,8 @@ const (
 	// doubtWasPrimary means that this node was primary, so the database file may have application commits that
 	// are missing from the transaction log.
 	doubtWasPrimary = "reigned"
-	// doubtRepairing means that the database file is waiting to be overwritten by a repair. Any commits that
-	// the cluster lacks have already been saved elsewhere.
+	// doubtRepairing means that the database file awaits repair and is safe to overwrite. Any unreplicated
+	// commits are already in the quarantine directory.
 	doubtRepairing = "repairing"
 )
 
@@ -89,8 +89,8 @@ func (d *Database) LacksReplica() bool {
 // MoveUnrepairedAside renames a replica that still awaits repair. Call it after closing a database that is no
 // longer replicated.
 //
-// The node remembers a broken replica by its inode. If an operator copied a good database over the file, the
-// inode would stay the same. The node could then treat the good data as broken and overwrite it.
+// If the broken file stayed, an operator might copy a good database over it. The inode would not change, so the
+// node would consider the good data broken and could overwrite it.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

@@ -26,19 +26,17 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 	return sqlitedb.Freeze(ctx, path, d.Embedded)
 }
 
-// ReplaceForeign renames an unrelated file that occupies the replica's path, as [Database.MoveAside] does. The
-// database must be closed.
+// ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
 //
-// An application that has the file open could keep committing to it unnoticed after the rename. ReplaceForeign
-// therefore makes the file read-only first. It undoes that change after the rename only if it can verify that
-// no process has the file open.
+// It first makes the file read-only, so that an application cannot keep committing to the renamed file
+// unnoticed. The file becomes writable again if no process has it open.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err
 	}
 	f, err := d.freeze(ctx, d.Path)
 	if reason := sqlitedb.Refused(err); reason != "" && reason != sqlitedb.Exclusive {
-		// SQLite cannot open the file, so there are no writers to block. Just rename it.
+		// This node cannot open the file as a database, so it cannot make it read-only. Just rename it.
 		return d.MoveAside()
 	}
 	if err != nil {
@@ -99,8 +97,8 @@ func checkUnopened(path string) error {
 		case attempt == childRetries:
 			return errors.New("a process has it open")
 		}
-		// The file may only appear to be open. If this process has just forked, the child holds copies of all
-		// inherited descriptors until it calls exec. Wait briefly and check again.
+		// This can be a false alarm: a freshly forked child holds copies of our file descriptors until it calls
+		// exec. Wait briefly and check again.
 		time.Sleep(childRetryInterval)
 	}
 }

@@ -18,18 +18,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// replacement blocks writes to a file that another program has put in place of the database, such as a restored
-// backup. A current or former primary needs it, because commits to that file would not be replicated.
+// A replacement tracks a file that another program has put at the database's path, such as a restored backup.
+// The node blocks writes to that file, because they would not be replicated.
 type replacement struct {
-	// lockout keeps SQLite clients out of a file that another program has put in place of the database. It is
-	// nil until such a file appears. It also stays nil for the empty read-only database that lsnode creates to
-	// reserve the path.
+	// lockout keeps SQLite clients out of the new database file. It is nil if there is no such file, or if the
+	// file is lsnode's own empty placeholder.
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath starts blocking writes to any file that another program puts in place of the open database, because
-// such writes would not be replicated. The block lasts until the database is closed. holdPath has an effect
-// only on a current or former primary, and only after replication of the database has started.
+// holdPath guards against another program replacing the open database file. Until the database is closed, the
+// node blocks writes to any new file at that path, because they would not be replicated.
+//
+// It applies only to a replicated database on a current or former primary.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -37,9 +37,10 @@ func (d *Database) holdPath(ctx context.Context) error {
 	return d.renewHold(ctx)
 }
 
-// renewHold blocks writes to a file that another program has put in place of the open database. If the database
-// file was only removed, renewHold creates an empty read-only database at the path. It does nothing unless
-// [Database.holdPath] has enabled it.
+// renewHold checks whether the open database file was replaced, and if so locks writers out of the new file. If
+// the path is vacant, it creates a read-only placeholder there.
+//
+// It does nothing before a call to [Database.holdPath].
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -70,12 +71,10 @@ func (d *Database) renewHold(ctx context.Context) error {
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath lets clients back into a file that another program has put in place of the database. If that file
-// is a valid database, releasePath first makes it read-only and notes on disk that applications may have
-// modified it.
+// releasePath ends the lockout that keeps clients out of a file that has replaced the database. A valid
+// database stays read-only and is recorded as possibly modified.
 //
-// The old database file must already be closed, because the note overwrites this node's metadata about the old
-// file.
+// The caller must close the old file first, because the node keeps metadata for only one file per database.
 func (d *Database) releasePath() error {
 	r := d.replacement
 	if d.replacement = nil; r == nil || r.lockout == nil {
@@ -88,14 +87,16 @@ func (d *Database) releasePath() error {
 	return errors.Join(err, d.endLockout(r.lockout), r.lockout.Close())
 }
 
-// fenceDisplaced blocks writes to both the open database file and the new file that has replaced it at its
-// path. It returns an error if a write transaction on the open file does not end in time. The caller must then
-// keep the database open and retry, because the old file is no longer reachable by its path.
+// fenceDisplaced blocks writes after another program has replaced the database file. It covers both the old
+// file, which is still open, and the new one.
+//
+// After an error, the caller must retry without closing the database. Once closed, the old file could not be
+// opened again.
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-		// Writes to the new file at the database's path could not be blocked. That is retried later. Continue,
-		// so that at least the old file becomes read-only.
+		// The database file was replaced, and the new file is not locked yet. That is retried later. Continue,
+		// to make at least the old file read-only.
 	} else if err != nil {
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
@@ -104,7 +105,7 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	// A timeout above means that an application is still writing to the old file, so the caller must keep the
-	// file open. Other errors can be ignored, because the caller's next step tries again to block writes.
+	// Errors other than a timeout are ignored, because the caller makes a second attempt to block writes. A
+	// timeout means that an application is still writing.
 	return nil
 }

@@ -29,15 +29,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusable holds the recovery state of an open database whose WAL or wal-index was removed or damaged. All
-// clients stay locked out until the database is closed.
+// The unusable type tracks the recovery of an open database whose WAL or wal-index was removed or damaged.
+// SQLite clients are locked out during the recovery.
 type unusable struct {
 	lockout *sqlitedb.Lockout
-	// emptied is set if the database file was truncated to zero bytes, as happens when another database is
-	// copied over it. The old WAL must then be deleted, so that SQLite does not apply it to the new content.
+	// The emptied flag means that the database file was truncated to zero bytes, as cp does before overwriting
+	// it. Recovery then deletes the old WAL, which would corrupt the new content.
 	emptied bool
-	// sole is set if this node is the cluster's only voter. No failover can then discard commits from its
-	// transaction log, so those commits need not be saved elsewhere before the database is closed.
+	// sole is set if this node is the cluster's only voter. No failover can discard its logged commits, so
+	// recovery need not back them up.
 	sole bool
 }
 
@@ -66,9 +66,10 @@ func (d *Database) needsLockout() bool {
 	return d.IsOpen() && d.File.AtPath() && !d.TXLog.Last(d.Name).IsZero() && d.checkPath() != nil
 }
 
-// recoverUnusable handles an open database whose WAL or wal-index is unusable. It locks clients out, waits
-// until the files stop changing, quarantines commits that other nodes may lack, and closes the database. It
-// can be retried after an error.
+// recoverUnusable locks clients out of a database whose WAL or wal-index is unusable, and then closes it.
+// Before closing, it tries to save unreplicated commits for the operator.
+//
+// It can be retried after an error.
 func (d *Database) recoverUnusable(ctx context.Context) error {
 	if err := d.lockOut(ctx); err != nil {
 		return err
@@ -88,9 +89,10 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 	return d.closeUnusable(ctx, quarantineErr)
 }
 
-// closeUnusable closes a database whose WAL or wal-index is unusable, and then lets clients connect again. The
-// caller has already tried to save any unreplicated commits. It passes the error from that attempt, if any, and
-// closeUnusable logs it.
+// closeUnusable finishes the recovery from an unusable WAL or wal-index. Clients are locked out during that
+// recovery, so it closes the database and then ends the lockout.
+//
+// A non-nil quarantineErr means that unreplicated commits could not be saved. It is only logged.
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -107,9 +109,11 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 	return d.endLockout(u.lockout)
 }
 
-// resetUnusable recovers a closed database whose WAL or wal-index is unusable. For example, the node's watchdog
-// process may have invalidated the wal-index to lock writers out. If the WAL was deleted, any unreplicated
-// commits in it are lost.
+// resetUnusable discards an unusable wal-index, so that the database can be opened again. It does nothing if
+// this node has the database open.
+//
+// The index may be damaged, or invalidated on purpose to lock writers out. If the WAL was deleted, its
+// unreplicated commits are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -145,8 +149,8 @@ func (d *Database) emptied() bool {
 	return err == nil && st.Mode().IsRegular() && st.Size() == 0
 }
 
-// awaitRefilled waits up to replaceTimeout for another program to write to an empty database file, and then
-// waits until the files stop changing.
+// awaitRefilled gives a command such as cp time to finish overwriting the database file. Such a command empties
+// the file first, so an empty file suggests that the copy is still running. The wait has a time limit.
 func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout) error {
 	began := time.Now()
 	refilled := func() bool { return !lockout.AtPath() || !d.emptied() || time.Since(began) >= replaceTimeout }
@@ -156,12 +160,11 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets clients open the database again, by unlinking the wal-index that was invalidated to keep them
-// out. Before that, it makes the database file read-only if the file is this node's replica. If the file is not
-// a database at all, endLockout renames it.
+// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. A replica
+// is made read-only first, and a file that is not a database is renamed.
 //
-// The database must be closed. For a replica, the caller must already have recorded that applications may have
-// written to it.
+// This node must not have the database open. The caller must already have recorded a replica as possibly
+// modified, so that the node does not trust its content later.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -183,12 +186,10 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// readMark returns the byte of the database header that marks the file as read-only or writable. It takes the
-// WAL into account.
+// readMark returns the read-only flag from the database header, taking the WAL into account.
 //
-// If the byte is unreadable, applications might still be able to write. For a replicated database, readMark
-// then locks all clients out by invalidating the wal-index, and returns an error that wraps
-// [sqlitefile.ErrRevoked].
+// If reading fails, the node cannot tell whether writes are blocked. For a replicated database, readMark then
+// locks all clients out and returns an error that wraps [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {

@@ -68,8 +68,8 @@ func (d *Database) RollBack(ctx context.Context, to Content, onLocked func(walst
 	return written, err
 }
 
-// writeDifference writes the pages that a rollback must change: page 1, the damaged pages, and every page
-// whose target checksum differs from the checksum table.
+// writeDifference rolls the database back to earlier content by writing the pages that differ or are damaged.
+// It always writes page 1, so that connections reload the schema.
 func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to Content, damaged []uint32,
 	written *int) error {
 	size := d.File.PageSize()
@@ -104,8 +104,10 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 	return nil
 }
 
-// borrowCapture returns the running capture, or nil, and keeps the file open until release is called. The
-// returned context is canceled when capture stops, so that the caller does not block Close for long.
+// borrowCapture returns the component that reads commits from the WAL, or nil if it is not running.
+//
+// Closing the database waits until the caller calls release. To keep that wait short, the returned context is
+// canceled when the component stops.
 func (d *Database) borrowCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, release func()) {
 	d.content.Lock()
 	defer d.content.Unlock()

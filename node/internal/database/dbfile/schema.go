@@ -10,19 +10,18 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RenewSchema makes every connection on every node reload the schema. It replicates and applies a transaction
-// that changes the schema cookie, SQLite's counter of schema changes.
+// RenewSchema makes every connection on every node reload the schema, by replicating a change to SQLite's
+// schema version.
 //
-// This is needed because a failover may have lost schema changes. If the cookie later reached the same value
-// again, a connection that cached the lost schema would use it for different tables.
+// A failover can lose a schema change, and a later change can reuse its version number. A connection that
+// cached the lost schema would not notice the difference.
 //
-// The database file must already contain all logged transactions. RenewSchema takes the header of the newest
-// logged transaction and returns the header of the new one. If applications can already write to the file, it
-// does nothing and returns the header that it was given.
+// The caller passes the header of the newest logged transaction and gets the updated one. The file must already
+// contain all logged transactions. RenewSchema does nothing if the file is already writable.
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// Changing the schema cookie requires the database's write lock. The node usually holds that lock already,
-	// but not if it has just reopened the database after an error.
+	// Changing the schema version requires the write lock. A fenced replica already holds it, but a database
+	// that was just reopened does not.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

@@ -17,9 +17,8 @@ func (d *Database) FlushShared(ctx context.Context) (walstream.Position, error) 
 // sharedFlush lets concurrent callers share one call to [Database.Flush]. The zero value is ready to use.
 type sharedFlush struct {
 	mu sync.Mutex
-	// next receives the result of a call to [Database.Flush] that is about to start. A goroutine that arrives
-	// before the call starts waits for this result instead of flushing again. The field is nil if no call is
-	// about to start. Guarded by mu.
+	// The upcoming flush, which new callers join instead of starting their own. It is nil if no flush is
+	// waiting to start. Guarded by mu.
 	next *flushResult
 }
 
@@ -29,8 +28,8 @@ type flushResult struct {
 	err  error
 }
 
-// do returns the result of a call to flush that started after do was called. Concurrent callers may share that
-// call.
+// The do method runs a flush, which concurrent callers may share. A caller never gets the result of a flush
+// that was already running when it arrived.
 func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walstream.Position, error)) (walstream.Position, error) {
 	s.mu.Lock()
 	r, leads := s.next, s.next == nil

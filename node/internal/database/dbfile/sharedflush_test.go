@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// When concurrent writers share one flush, each writer gets a position that includes its own commit.
+// Concurrent writers share calls to a flush function that returns the newest commit's position. No writer may
+// get a position older than its own commit.
 func TestSharedFlushIncludesOwnCommit(t *testing.T) {
 	var (
 		s       sharedFlush

@@ -45,8 +45,8 @@ func (d *Database) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	}, nil
 }
 
-// View starts a snapshot of the state that readers see now or saw a moment ago. It blocks neither writers
-// nor replication. The caller must close it with the returned function.
+// View opens a snapshot of the database without blocking writers or replication. In return, the snapshot may be
+// slightly out of date. The caller must close it with the returned function.
 func (d *Database) View(ctx context.Context) (*sqlitedb.Snapshot, func() error, error) {
 	d.content.Lock()
 	if d.opened == nil {

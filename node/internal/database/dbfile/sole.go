@@ -1,8 +1,9 @@
 package dbfile
 
-// This file handles a one-voter cluster whose database file no longer matches its transaction log. The node
-// accepts the file as it is, with two exceptions: commits that went missing with the WAL are restored from the
-// log, and a corrupt file's changes are not logged or archived.
+// In a one-voter cluster, a database that differs from its transaction log is normally accepted as it is. The
+// code below handles two exceptions:
+//   - If the WAL was lost, its commits are restored from the log.
+//   - If the database is corrupt, its changes are neither logged nor archived.
 
 import (
 	"context"
@@ -16,16 +17,17 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// LostWAL reports whether an open, replicated database has lost only its WAL or wal-index. If the main database
-// file was also removed, replaced or emptied, that needs a different recovery, and LostWAL returns false.
+// LostWAL reports whether an open, replicated database has lost its WAL or wal-index while its main file is
+// still in place and not empty.
 func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied() }
 
-// RestoreLostWAL recovers a database whose WAL was lost, on a node that is the cluster's only voter. The caller
-// must have stopped reading commits from the WAL.
+// RestoreLostWAL recovers from a lost WAL on the cluster's only voter, by restoring the missing commits from
+// the transaction log. The caller must have stopped reading the WAL.
 //
-// It locks out the connections that use the old WAL, and restores the lost commits from the transaction log. It
-// skips that restore if the main file has changed too, because an operator may have put a backup in place.
-// Finally it makes the database writable again, unless the callback reports that the node may no longer write.
+// A changed main file may be a backup that an operator has put in place, so no commits are restored into it.
+//
+// Existing connections are locked out. Afterward, the database becomes writable again if the callback allows
+// it.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
@@ -45,9 +47,8 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// The primary finds unreplicated changes by comparing the database file with the stored page
-			// checksums. The failed repair may have recomputed those checksums from the file, which would hide
-			// every change. So discard the checksums.
+			// Restoring the commits failed, possibly after the page checksums were recomputed from the file.
+			// Discard those checksums, or the primary would believe that the file has no unreplicated changes.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -56,12 +57,12 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return errors.Join(err, unfenceErr)
 }
 
-// onlyWALChanged reports whether the main database file stayed untouched when its WAL was lost. This
-// distinguishes an accidental loss, which the node should repair, from an operator who removes the WAL in order
-// to restore a backup. onlyWALChanged waits until the files stop changing before it decides.
+// onlyWALChanged is called after a WAL is lost, and reports whether the main database file is unchanged. A
+// changed file suggests that an operator is restoring a backup. It waits for such a restore to finish before it
+// decides.
 //
-// It normally also verifies the file's page checksums. It skips that step for a truncated WAL, because a
-// checkpoint may then have corrupted pages without any operator being involved.
+// If the WAL was truncated, page checksums are not compared, because a checkpoint from that WAL can itself
+// corrupt pages.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -80,9 +81,8 @@ func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	return err == nil && len(wrong) == 0
 }
 
-// repairSole restores the database file to the newest commit in the transaction log. The cluster's only voter
-// uses it after losing its WAL. If the file matches no logged state, it may hold commits that the repair would
-// erase. repairSole then first saves a copy in the quarantine directory.
+// repairSole rebuilds the database from the transaction log after the cluster's only voter has lost its WAL. If
+// the database may have unlogged commits, a copy is saved in the quarantine directory first.
 func (d *Database) repairSole(ctx context.Context) error {
 	if err := d.fenceWithin(ctx, replacedFenceTimeout); err != nil {
 		return err
@@ -102,28 +102,27 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink keeps a corrupt database from being logged and archived on the cluster's only voter. Having no other
-// node to fail over to, such a node accepts changes that appear in the database file without a trace in the
-// WAL. A program other than SQLite may have made them, so soleSink checks the file's integrity before it passes
-// them on.
+// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. Such a cluster
+// accepts even changes that bypassed SQLite, because it has no other replica to fall back on.
 type soleSink struct {
 	capture.Sink
 	d *Database
-	// last is the header of the newest record in the transaction log at the time this sink was created.
+	// The header of the transaction log's newest record when the soleSink was created.
 	last walstream.Header
 }
 
-// malformedError reports that the database file is corrupt on the cluster's only voter. Package capture wraps
-// this error in a message that includes the current position, so each retry could look like a new problem and
-// be logged again. The distinct type lets [Database.Resume] extract the unwrapped error.
+// malformedError reports that the database file is corrupt on the cluster's only voter.
+//
+// The type lets [Database.Resume] strip the context that callers add to the message. That context can vary
+// between retries, which would make one problem look like many.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink]. It forwards commits that were read from the WAL without checking them.
-// Changes that were found by scanning the database file may be corruption, so Ship checks the file's integrity
-// before forwarding those. The error wraps [sqlitedb.ErrMalformed] if the file is corrupt.
+// Ship implements [capture.Sink]. Changes that did not come from the WAL may be corruption, so Ship checks the
+// database's integrity before it forwards them. If the database is corrupt, the error wraps
+// [sqlitedb.ErrMalformed].
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)

@@ -17,8 +17,8 @@ import (
 // read-only replica (see [Database.Settle]).
 type settleRequest struct {
 	line state.Line
-	// alone reports whether this node is the only reachable one with a replica. It is set only on a node that
-	// is about to become primary and needs no commits from other nodes. Otherwise it is nil.
+	// The alone callback reports whether this node has the only reachable replica. It is nil unless the node is
+	// ready to become primary without fetching commits.
 	alone func(context.Context) bool
 	limit time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
 	// waited is set after waiting for another program to finish writing the database file or its WAL. It
@@ -26,26 +26,24 @@ type settleRequest struct {
 	waited bool
 }
 
-// Settle turns the database file into a consistent, read-only replica that matches the newest commit in the
-// transaction log. If a failover discarded some of this node's commits, Settle saves them in the quarantine
-// directory and removes them from the log.
+// Settle turns the database file into a read-only replica that matches the transaction log. Commits that a
+// failover discarded are moved to the quarantine directory.
 //
-// Settle returns true if it cannot finish the job, and the caller must repair the file page by page. It returns
-// [ErrAbsent] if there is no usable file.
+// A true result tells the caller to repair the file page by page. If there is no usable file, the error wraps
+// [ErrAbsent].
 func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line})
 }
 
-// SettleCandidate is like [Database.Settle], but for a node that is about to become primary. It makes the
-// database file read-only and consistent with the transaction log. It waits at most the given limit for an
-// application's open write transaction.
+// SettleCandidate is [Database.Settle] for a node that is about to become primary. The limit bounds the wait
+// for an application's open write transaction.
 //
-// The file may have newer commits than the log. If the callback is nil, they are moved to the quarantine
-// directory. Otherwise they stay in the file, provided that they can be verified, and the new primary
-// replicates them. Pass a callback only if the node needs no commits from other nodes.
+// The database file may have commits that the transaction log lacks. A nil callback moves them to the
+// quarantine directory. This is required if the node needs commits from other nodes.
 //
-// The callback reports whether this node has the only reachable replica. In that case even unverified commits
-// may be kept, as a last resort.
+// A non-nil callback lets the new primary keep and replicate those commits if they pass verification. The
+// callback reports whether this node has the only reachable replica. If so, unverified commits may be kept as a
+// last resort.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
@@ -115,9 +113,8 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle records that the database file matches the newest commit in the transaction log. The exception
-// is a node that is about to become primary, whose file may have newer commits that it will replicate later.
-// For such a file, finishSettle does nothing.
+// finishSettle marks the replica as up to date with the transaction log. It does nothing if applications may
+// have made commits that are not logged yet.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -148,20 +145,17 @@ func (d *Database) markDirty(ctx context.Context) error {
 	return err
 }
 
-// noteOverwritten records that another file was copied over the replica. It is called while the database is
-// being closed. At the next start, the record makes the node save the file's data in the quarantine directory
-// if the cluster lacks that data. Otherwise the node could mistake the file for a damaged replica and overwrite
-// it without saving anything.
+// noteOverwritten records on disk that another file was copied over the replica. Without this note, the next
+// start could mistake the new content for damage and overwrite it without saving a copy.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
-	// Another database was copied over the replica, but the replica's old WAL is still there. At the next
-	// start, SQLite would read pages from that WAL instead of from the new file. To prevent this, delete the
-	// WAL if it is fully checkpointed.
+	// Another database was copied over the replica, and SQLite would mix the replica's old WAL into it. Delete
+	// that WAL, unless it has commits that were never checkpointed.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	// Record that the file was modified. The normal way reads the file first, and can fail if the file is
-	// incomplete or not a database. In that case, just update this node's metadata without reading the file.
+	// recordDirty marks the file as modified, but fails if it cannot parse the file. In that case, set the mark
+	// without reading the file.
 	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
@@ -204,12 +198,11 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 }
 
 // quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
-// It saves a copy of the database in the quarantine directory, marks the file for repair, and removes those
-// commits from the transaction log.
+// It saves a copy of the database in the quarantine directory. Normally it then marks the file for repair and
+// drops those commits from the transaction log.
 //
-// Some of the commits may be only in the log, and so be missing from the saved copy. If the log has enough data
-// to rebuild the database with them, quarantineDiverged leaves them in the log. Later steps rebuild the
-// database and save a second copy.
+// The copy misses any commits that are only in the log. If they can be replayed, the log stays intact, so that
+// [Database.Settle] can apply them and save a second copy.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -229,8 +222,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// If a failover discarded commits at the end of the transaction log, cut the log back to the last surviving
-	// commit. If no commit survived, leave the log alone: repairing the file starts a new log.
+	// Remove the commits that a failover discarded from the end of the transaction log. If all were discarded,
+	// skip this step: the node starts a new log when it restores the replica.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
@@ -240,26 +233,23 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether the database file appears to contain the whole transaction log, including a tail of
-// commits that a failover discarded. If so, saving a copy of the file is enough to preserve those commits.
+// hasTail reports whether every logged commit appears to have reached the database file. If so, a copy of the
+// file preserves the commits that a failover discarded.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
 }
 
-// requireFullCheck forces the next inspection of the replica to read the whole file. It records the newest
-// logged position for the replica, and flags that position as unverified.
+// requireFullCheck marks the replica as unverified, so that its next inspection compares the whole file with
+// the newest logged state.
 func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	d.Replica.Settle(s.last)
 	d.Replica.Distrust()
 	return d.Replica.Sync(ctx)
 }
 
-// markClean records that the database file has no commits that are missing from the transaction log, and which
-// position the file is at.
-//
-// If the file should match the newest commit but the stored page checksums do not confirm that, markClean
-// recomputes them. If they still do not match, it marks the file for repair instead.
+// markClean durably records the database's position, and that all of its commits are in the transaction log. If
+// the page checksums contradict that position, it marks the file for repair instead.
 func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
 	if s.Content == reconcile.EarlierState {

@@ -8,14 +8,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// CloseFenced closes the database at shutdown and leaves the file at its path read-only. If another file has
-// just been copied or moved over the replica, CloseFenced makes the new file read-only and records it as
-// modified. The next start then quarantines any data in it that the cluster lacks. An error means that the file
-// at the path may be writable.
+// CloseFenced closes the database at shutdown and keeps it read-only. After an error, applications may be able
+// to write.
+//
+// If another file has just replaced the replica, that file is made read-only instead. The next start checks it
+// for data that the cluster lacks.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// Close the database without trying to make it read-only in two cases:
-	//   - It is not replicated yet, so it may stay writable.
-	//   - It is still writable because an earlier shutdown step already tried to block writes and failed.
+	// Just close the database if it is not replicated yet, because it may stay writable. Do the same if this
+	// shutdown has already failed to make it read-only.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}
@@ -48,7 +48,8 @@ func (d *Database) fenceClosed(ctx context.Context) error {
 	err := d.openAndFence(ctx)
 	switch sqlitedb.Refused(err) {
 	case sqlitedb.NotDatabase, sqlitedb.Encrypted, sqlitedb.TooNew, sqlitedb.NotRegular:
-		return nil // SQLite cannot open the file as a database, so there are no writers to block.
+		// This node cannot open the file as a database, so it cannot make it read-only.
+		return nil
 	}
 	return err
 }

@@ -46,8 +46,8 @@ func (d *Database) openTable(ctx context.Context, file *sqlitedb.DB) (*pagesum.T
 	return table, nil
 }
 
-// replayInto updates the table for every page logged since the table was last flushed. It is idempotent,
-// since after a crash some entries are already up to date.
+// replayInto brings the stored page checksums up to date from the transaction log. It is idempotent, because a
+// crash can leave some checksums already updated.
 func (d *Database) replayInto(table *pagesum.Table) error {
 	end := d.TXLog.Last(d.Name)
 	if end.IsZero() || table.Position() == end {

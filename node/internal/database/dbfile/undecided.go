@@ -5,11 +5,11 @@ package dbfile
 // become primary.
 type Undecided struct {
 	Reason string
-	// Conflict is set if the hosts have different files for the database. The status then shows the database's
-	// state as "refused" instead of "fenced".
+	// Conflict is set if the hosts start with differing copies of the database and lsnode cannot choose between
+	// them.
 	Conflict bool
-	// Blocking is set if the wait for this database's initial content should hold up the whole primary. The
-	// primary then does not report itself as writable until the content is chosen.
+	// Blocking is set if the primary must not report itself as writable until the cluster has chosen this
+	// database's initial file.
 	Blocking bool
 }
 

@@ -68,8 +68,8 @@ func New(dirs func() []string) *Disks { return &Disks{dirs: dirs, check: checkWr
 func (d *Disks) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d.startProbes()
-		// Check whether a disk is full, even if nothing is listening for the result. When a later check is too
-		// slow, it returns the previous result, so that result must be kept recent.
+		// Call Full even if Announce is nil. Full falls back on its last measurement when a disk hangs, so keep
+		// that measurement fresh.
 		full := d.Full()
 		if d.Announce != nil {
 			d.Announce(full)
@@ -206,8 +206,8 @@ type fileSystem struct {
 	device uint64
 }
 
-// failedDevice replaces the device number of a directory on which stat reports a disk fault, as XFS does after
-// it has shut down. The directory is still probed, so that the fault is reported.
+// failedDevice is a stand-in device number for when stat fails with a disk fault, as it does after XFS shuts
+// down. It keeps the directory among those probed, so that the fault is reported.
 const failedDevice = math.MaxUint64
 
 // fileSystems returns the distinct file systems of dirs. It skips a directory if stat fails on it for another

@@ -57,7 +57,7 @@ type Status struct {
 	// Err says why the guard (watchdog) process last died or failed to start. It is cleared when a new process
 	// starts.
 	Err string
-	// Late summarizes how often, and by how much, the guard (watchdog) process was late in blocking writers. It
+	// Late summarizes the times when the watchdog process failed to block writers before the lease expired. It
 	// includes earlier runs of the node.
 	Late Late
 }
@@ -73,7 +73,7 @@ type Client struct {
 
 	mu   sync.Mutex
 	slot slot // The epoch, deadline and other values last written to shared memory. Guarded by mu.
-	// tables writes the lists of writable databases and voters to shared memory. Guarded by mu.
+	// The writer that shares the database and voter lists with the watchdog process. Guarded by mu.
 	tables tableWriter
 	table  table  // The lists of writable databases and voters last written to shared memory. Guarded by mu.
 	status Status // guarded by mu
@@ -103,9 +103,8 @@ func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
 
-// LeaseTiming tells the guard (watchdog) process the deadline until which the node may write in an epoch. The
-// timing argument holds the lease duration and the safety margin, the time between the deadline and the lease's
-// expiry. The guard uses both to decide when to block writers. See [cluster.Config.LeaseTiming].
+// LeaseTiming tells the watchdog process when this node must stop writing in the given epoch. The lease's
+// timing settings determine how early the watchdog starts to block writers. See [cluster.Config.LeaseTiming].
 func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
@@ -116,22 +115,24 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// Until now the lease had no deadline, because the node was the only voter. The guard (watchdog) process
-	// polls only slowly in that state, so wake it.
+	// The lease has just changed from unlimited to expiring. Wake the watchdog process, which rarely checks an
+	// unlimited lease.
 	if begins {
 		c.wakeLocked()
 	}
 }
 
-// Opening tells the guard (watchdog) process that a database is about to become writable. The node must call it
-// before it allows writes. The change is visible to the guard when Opening returns.
+// The Opening method registers a database with the watchdog process, effective immediately. The node must call
+// it before making the database writable.
 func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Locked tells the guard (watchdog) process that the node holds a database's write lock on purpose, to block
-// writers. The node does so when it cannot write the read-only flag to the file, typically because the disk is
-// full. The guard does not kill the node for holding that lock, and acquires the lock itself if the node dies.
+// Locked exempts a database from the rule that the watchdog process kills a node that holds a write lock after
+// its lease ends.
+//
+// The node calls it when it cannot mark the file read-only, typically on a full disk, and holds the lock to
+// block writers instead. If the node dies, the watchdog takes over the lock.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
@@ -154,7 +155,8 @@ func (c *Client) Databases() []Database {
 	return slices.Clone(c.table.Databases)
 }
 
-// Voters sets the voters that the guard (watchdog) process notifies once it has made the databases read-only.
+// Voters tells the watchdog process whom to notify after it has stopped this node's writes. Those voters can
+// then elect a new primary without waiting for the lease to expire.
 func (c *Client) Voters(voters []cluster.Peer) error {
 	return c.updateTable(func(t *table) { t.Voters = voters })
 }
@@ -191,8 +193,7 @@ func (c *Client) wakeLocked() {
 	}
 	_ = conn.Write(func(fd uintptr) bool {
 		_, _ = unix.Write(int(fd), []byte{0})
-		// Return true even if the pipe was full. Returning false would make conn.Write block until the pipe has
-		// room.
+		// Do not retry. If the write would block, an earlier wake-up is still pending, which is enough.
 		return true
 	})
 }
@@ -203,8 +204,8 @@ func (c *Client) setAlarm(alarm *os.File) {
 	c.alarm = alarm
 }
 
-// Group sets the process group that the guard (watchdog) process kills if the node dies, or 0 for none. It is
-// the group of the application that the node has started.
+// Group registers the process group of the application that the node has started, or 0 for none. If the node
+// dies, the watchdog process kills that group, because the application must not outlive the node.
 func (c *Client) Group(pgid int) {
 	if c == nil {
 		return
@@ -225,8 +226,8 @@ func (c *Client) Worker(pgid int) {
 	}
 }
 
-// Fenced reports whether the guard (watchdog) process has started to make the databases read-only in this epoch
-// or a later one. If so, the node must neither make a database writable nor ship transactions in this epoch.
+// Fenced reports whether the watchdog process has banned writes in the given epoch. A ban also covers all
+// earlier epochs. In a banned epoch, the node must neither make a database writable nor ship transactions.
 func (c *Client) Fenced(epoch uint64) bool { return c != nil && c.page.fenced() >= epoch }
 
 // Status returns the guard's current status.
@@ -274,8 +275,8 @@ func (c *Client) Await(ctx context.Context) {
 
 // Run starts the watchdog process and restarts it whenever it dies, until ctx is done. It always returns nil.
 //
-// On return, Run normally stops the watchdog. If databases are still writable under a lease that will expire,
-// it leaves the watchdog running to make them read-only.
+// If a database is still writable at that point, the watchdog stays behind to make it read-only. A one-voter
+// cluster does not need this.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()

@@ -19,8 +19,8 @@ const (
 	// expire. It cannot simply sleep until the lease deadline, because the node can move the deadline earlier,
 	// for example when the voters change.
 	pollInterval = 100 * time.Millisecond
-	// holdPollInterval is how often the guard checks the lease while it blocks writers. It is short so that
-	// they resume soon after a renewal.
+	// holdPollInterval is how often to check for a lease renewal while writers are blocked. It is short, so
+	// that writers resume quickly.
 	holdPollInterval = 2 * time.Millisecond
 	// idlePollInterval is how often the watchdog process polls when it has no deadline to enforce. That is the
 	// case if no database is writable, or if the node is the only voter and needs no lease renewals. The node
@@ -35,17 +35,18 @@ type decision struct {
 
 // decide chooses the next step of the watchdog process, which must stop all writes when the node's lease ends.
 //
-// A busy machine may not run the watchdog exactly at the deadline, so the watchdog takes SQLite's write locks
-// shortly before it. If the node then renews its lease, the watchdog just releases the locks. Otherwise it
-// marks the databases read-only while still holding the locks. The node cannot undo that mark in the same
-// epoch, so the watchdog waits for the deadline unless the node is dead.
+// A busy machine may run the watchdog late, so it takes SQLite's write locks shortly before the deadline. If
+// the node renews its lease, the watchdog releases them.
+//
+// Marking the databases read-only cannot be undone in the same epoch. That step therefore comes only once the
+// deadline has passed or the node has died.
 //
 // The inputs are:
 //   - dead: the node has exited.
 //   - stopped: the node is suspended, for example by SIGSTOP. The caller may pass false until the deadline is
 //     within [stoppedEarly].
 //   - held: the watchdog holds the write locks of all databases.
-//   - v: the lease deadline, and the writable databases that the watchdog has not dealt with in this epoch.
+//   - v: the lease deadline, and the databases that are still to be made read-only.
 func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	switch {
 	case v.leaving, dead && !v.needsGuard():
@@ -74,23 +75,22 @@ func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadlin
 // if it holds every database's write lock, so that nothing can be written in the meantime.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
-// holdEarly returns how long before the lease deadline the guard starts to block writers. A node that gets
-// this close to its deadline has already missed several lease renewals.
+// holdEarly returns how long before the lease deadline to start blocking writers. A healthy node is not
+// affected, because it renews its lease much earlier.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly returns the lead time for blocking writers when the node is suspended, for example by SIGSTOP. A
-// suspended node cannot renew its lease, so the watchdog process takes the write locks this long before the
-// lease deadline.
+// stoppedEarly returns how long before the lease deadline to block writers if the node is suspended, as by
+// SIGSTOP. Such a node cannot renew its lease, so there is little reason to wait.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
-// killTimeout returns how long the watchdog process waits for a running node to release a database's write lock
-// after the lease has ended. After that, the watchdog kills the node. Waiting is safe, because no application
-// can write while the node holds the lock.
+// killTimeout returns how long a running node may hold a write lock after its lease ends. The watchdog process
+// then kills the node, because it needs the lock to make the database read-only.
+//
+// The wait is safe, because the node's lock also blocks applications.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
-// lastLease remembers the highest lease deadline that the node has published in an epoch. That deadline is used
-// to judge whether writers were blocked in time. A node that gives up its lease early moves its deadline into
-// the past, but the voters still wait for the full lease.
+// lastLease remembers the highest lease deadline of an epoch, which is the one that the watchdog process must
+// meet. A node can give up its lease early, but the voters still wait for the full lease.
 type lastLease struct {
 	epoch    uint64
 	deadline time.Duration
@@ -114,16 +114,13 @@ func (l *lastLease) remaining(epoch uint64, at time.Duration) time.Duration {
 	return l.deadline - at
 }
 
-// handledSet holds the databases that the watchdog process has already tried to make read-only in the most
-// recent epoch in which it acted. If the node lists more databases as writable later in that epoch, the
-// watchdog uses the set to process only the new ones.
+// handledSet keeps the watchdog process from trying to make a database read-only twice in one epoch.
 type handledSet struct {
 	epoch uint64
 	names map[string]bool
 }
 
-// add records that the watchdog process has tried to make the given databases read-only. The set covers a
-// single epoch, so add clears it first if the epoch has changed.
+// add records the databases in v as handled. A change of epoch discards the earlier entries.
 func (d *handledSet) add(v view) {
 	if v.epoch != d.epoch || d.names == nil {
 		*d = handledSet{epoch: v.epoch, names: map[string]bool{}}

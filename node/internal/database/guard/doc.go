@@ -46,8 +46,9 @@
 //     that value under the database's write lock, and never unfences in that epoch or a lower one. So a node
 //     that is paused at any instant cannot undo the guard's fence when it resumes.
 //   - The guard kills a node that holds a write lock past its deadline: immediately if the node is suspended,
-//     and otherwise one lease duration later. It first verifies that the node is the lock holder. It spares a
-//     node that has reported holding the lock because it cannot write the fence mark.
+//     and otherwise one lease duration later. It first verifies that the node is the lock holder.
+//   - A node that cannot write the fence mark may hold the write lock instead. If it reports this, the guard
+//     does not kill it.
 //   - Writers are blocked even if the files are damaged or the disk is full. If the fence mark cannot be
 //     written, the guard holds the write lock or invalidates the wal-index, and does not notify the voters. It
 //     keeps running until the mark is written or the node takes over.

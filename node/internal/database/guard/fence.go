@@ -20,26 +20,25 @@ const (
 	// fencedAll means that this watchdog process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
-	// fencedByNode means that the node made at least one database read-only before its watchdog process could.
-	// The watchdog then leaves it to the node to tell the voters that writes have stopped.
+	// fencedByNode means that the node, not its watchdog process, made one of the databases read-only.
+	// Notifying the voters is then the node's job.
 	fencedByNode
 	// unfenceable means that a database could not be made read-only because its path is not a regular file.
 	unfenceable
-	// superseded means that the watchdog process stopped early because the node has restarted. The new node
-	// process makes the databases read-only.
+	// superseded means that the node has restarted and takes over making the databases read-only.
 	superseded
 )
 
 const (
-	// superviseInterval is how often the watchdog process checks the node's state during an attempt to make the
-	// databases read-only. The checks let the watchdog stop if the node has taken over, or kill a hung node
-	// that holds a write lock.
+	// superviseInterval is how often the watchdog process checks on the node while making databases read-only.
+	// The node may have done that work itself, or may be hung with a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
-	// maxFenceOps limits how many databases are opened at once and, separately, how many read-only flags are
-	// written at once. Each such operation occupies a thread. Applications cannot write to a database that is
-	// waiting for its flag, because this process already holds its write lock.
+	// maxFenceOps limits how many databases are opened concurrently, and separately how many are marked
+	// read-only. Each such operation occupies a thread.
+	//
+	// A database that waits to be marked is already locked, so the limit on marking lets no writes through.
 	maxFenceOps = 32
 )
 
@@ -50,8 +49,8 @@ type fenceRound struct {
 	v     view
 	began time.Duration
 	jobs  []*job
-	// These semaphores limit concurrency: opening for opening databases, and marking for writing the read-only
-	// flag to database headers.
+	// Two semaphores. One limits concurrent database opens, and the other limits concurrent writes to database
+	// headers.
 	opening, marking chan struct{}
 }
 
@@ -61,10 +60,12 @@ type job struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the job has finished
 	end  outcome       // result of the job; valid once done is closed
-	// blockedAt is the time since which writers have been blocked. It is valid once done is closed, and only if
-	// end is fencedAll.
+	// blockedAt is when writes to the database stopped. It is valid only after the job has finished
+	// successfully.
 	blockedAt time.Duration
-	lockKept  bool // The last attempt failed on a full disk, so it still holds the write lock.
+	// lockKept is set if a full disk prevented marking the database read-only. The write lock then stays held,
+	// to block writers instead.
+	lockKept bool
 }
 
 func newFenceRound(g *guard, v view) *fenceRound {
@@ -76,8 +77,8 @@ func newFenceRound(g *guard, v view) *fenceRound {
 	return w
 }
 
-// run makes the databases read-only, each in its own goroutine, and returns the combined outcome. It stops
-// early if the node has restarted, because the new node process takes over that work.
+// run makes the databases read-only in parallel and returns the combined outcome. It runs in the watchdog
+// process, and leaves any remaining work to the node if the node restarts.
 func (w *fenceRound) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -115,10 +116,12 @@ func (w *fenceRound) run() outcome {
 	return end
 }
 
-// fence makes one database read-only by writing a flag to its header. Until that flag is on disk, only this
-// process's locks keep writers out, so fence retries until ctx is done. It does not retry if the path is
-// missing or is not a regular file. If this process already holds the write lock, fence makes one attempt even
-// if ctx is done.
+// fence marks one database read-only on disk. It retries failures until ctx is done, because this process's
+// locks block writers only while it runs.
+//
+// It gives up if the path is missing or is not a regular file.
+//
+// If the write lock is already held, cancellation does not prevent the first attempt.
 func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -173,8 +176,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	j.lockKept = false
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			// The database cannot be opened, so its write lock cannot be taken here. Call Fence anyway: if the
-			// file is damaged, Fence locks writers out by invalidating the wal-index.
+			// The database failed to open, perhaps because it is damaged. Fence can still lock writers out of a
+			// damaged database, by invalidating its wal-index.
 			err = j.fence.Fence(ctx)
 			j.blockedAt = bootTime()
 			return err
@@ -188,8 +191,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.blockedAt = j.heldAt
 	}
 	j.heldAt = 0
-	// Limit how many read-only flags are written at once. The write lock was taken before the semaphore, so
-	// that no semaphore slot is held while waiting for an application's transaction.
+	// Limit concurrent writes to database headers. The write lock is already held, so no goroutine occupies a
+	// slot while waiting for an application.
 	err := withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 	j.lockKept = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 	return err
@@ -202,12 +205,10 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise reacts to changes in the node's state while the watchdog process is making the databases read-only.
-// It is called periodically, and handles three cases:
-//   - The node has restarted. supervise returns true, so that the caller stops.
-//   - The node has made a database read-only itself. supervise cancels the work on that database.
-//   - The node is hung and holds a write lock. supervise kills it, unless the node has declared with
-//     [Client.Locked] that it holds the lock on purpose.
+// supervise checks on the node while its watchdog process is making the databases read-only. The watchdog drops
+// work that the node takes over. The result is true if the node has restarted and so takes over all of it.
+//
+// A hung node that holds a write lock is killed, unless it has announced that lock with [Client.Locked].
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)
@@ -265,9 +266,8 @@ func (w *fenceRound) blockedAt() (at, waited time.Duration) {
 	return at, waited
 }
 
-// nodeHung reports whether the watchdog process should stop waiting for the node to make its databases
-// read-only. That is the case if the node is suspended. It is also the case once killTimeout has passed since
-// both the lease deadline and the start of the watchdog's own attempt.
+// nodeHung reports whether the node is suspended or has taken too long to make its databases read-only. The
+// time limit counts from the lease deadline or from the start of w, whichever is later.
 func (w *fenceRound) nodeHung(now time.Duration) bool {
 	return w.g.node.stopped() || now >= max(w.v.deadline, w.began)+w.v.killTimeout()
 }

@@ -16,8 +16,8 @@ const (
 	lateVersion = 1
 )
 
-// Late summarizes the occasions on which the guard (watchdog) process blocked writers only after the lease had
-// expired at the voters. Another node may already have been accepting writes by then.
+// Late summarizes the times when the watchdog process failed to block writers before the lease expired. Another
+// node may already have been accepting writes.
 type Late struct {
 	Count int           `json:"count"`
 	Worst time.Duration `json:"worst_ns"`

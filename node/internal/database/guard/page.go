@@ -218,8 +218,8 @@ type view struct {
 	table table
 }
 
-// newView combines the node's lease state and its list of writable databases into one value. If the lease has
-// its own duration and safety margin, they replace the configured defaults.
+// newView combines the node's lease state with its list of writable databases. Timing settings in the lease
+// state, if present, override the configured defaults.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -248,9 +248,8 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// The list of databases could not be read. The node, which is another process, may have been rewriting
-		// the list at that moment. Retry if the node has published an update since the read began, and
-		// otherwise return the error.
+		// A concurrent update by the node can make the read fail, and the loop then retries. If there was no
+		// update, the error is real.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
@@ -267,8 +266,8 @@ type tableWriter struct {
 	number  uint64
 }
 
-// write stores a new table of databases in the shared file, and records its location and checksum in s. The
-// file has two regions for the table, and write uses the one that is not current.
+// write publishes the node's list of databases to the watchdog process, and records the list's location and
+// checksum in s. It alternates between two regions of shared memory, so the current list stays intact.
 func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -287,8 +286,8 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	// Switch regions only after the write has succeeded. A retry after a failure must reuse the same region,
-	// because the other region holds the last valid list of databases.
+	// The list alternates between two buffers. Switch only after a successful write, so that a retry cannot
+	// overwrite the last valid list.
 	t.turn = turn
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number

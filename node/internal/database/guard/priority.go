@@ -21,12 +21,11 @@ const gcPercent = 100
 // node restarts it.
 const realTimeLimit = 1_000_000
 
-// prioritize locks the process's memory and raises the calling thread's priority as far as permitted, so that
-// the thread runs promptly on a busy machine. It returns a summary for the log. The caller must be locked to
-// its thread.
+// prioritize locks the watchdog process's memory and raises the calling thread's priority, as far as permitted.
+// It returns a summary for the log. The caller must be locked to its thread.
 //
-// The other threads keep their normal priority, so that their background work does not take CPU time from the
-// node. boostThreads raises them when writers must be blocked.
+// Other threads keep their normal priority for now, so that background work does not starve the main lsnode
+// process.
 func prioritize() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string

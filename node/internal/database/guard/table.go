@@ -23,7 +23,8 @@ type table struct {
 	Node   string        `json:"node"` // node ID
 	Margin time.Duration `json:"margin"`
 	Lease  time.Duration `json:"lease"`
-	// Voters lists the other voters. The guard process notifies them once it has made the databases read-only.
+	// Voters lists the voters besides this node. Telling them that writes have stopped here speeds up a
+	// failover.
 	Voters []cluster.Peer `json:"voters"`
 	// Databases lists the databases that applications can write to, or that may be about to become writable.
 	Databases []Database `json:"databases"`
@@ -33,8 +34,8 @@ func (t table) has(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name })
 }
 
-// locked reports whether the node has told the guard process that it deliberately holds the named database's
-// write lock. See [Client.Locked].
+// locked reports whether the node holds the named database's write lock on purpose, to block writers. See
+// [Client.Locked].
 func (t table) locked(name string) bool {
 	return slices.ContainsFunc(t.Databases, func(d Database) bool { return d.Name == name && d.Locked })
 }

@@ -32,11 +32,10 @@ type target struct {
 	// op is the background operation that opens the files or waits for the write lock, or nil if there is none.
 	op     *asyncOp
 	tokens chan struct{} // semaphore that limits concurrent opens
-	// opened is set once the files are open. It is cleared if a background operation fails or the file is
-	// replaced.
+	// The opened flag means that the database is open and ready to be locked.
 	opened bool
-	// placing detects when another program has finished replacing the database file. It is nil unless such a
-	// replacement is being waited for.
+	// While another program is replacing the database file, this field detects when it has finished. It is nil
+	// at other times.
 	placing *sqlitedb.Placing
 	triedAt time.Duration // time of the last attempt to open the files, on CLOCK_BOOTTIME
 	// wantedAt is the CLOCK_BOOTTIME time at which this process began to need the write lock, or 0 if it does
@@ -56,16 +55,14 @@ type asyncOp struct {
 	// closed.
 	at  time.Duration
 	err error
-	// hold is true if the goroutine is acquiring the database's write lock, and false if it is opening the
-	// database.
+	// The hold flag is true if the operation acquires the write lock, and false if it opens the database.
 	hold bool
 }
 
-// newTarget starts watching a writable database. It opens the database in the background, once the first
-// channel is closed.
+// newTarget starts watching a writable database, which it opens in the background.
 //
-// The caller uses that channel to wait until this process has closed any earlier handle on the same file. Two
-// handles in one process would interfere with each other's SQLite locks.
+// Two handles on one file in the same process would break each other's SQLite locks. The open therefore waits
+// on the "before" channel, which signals that any earlier handle is closed.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
@@ -120,7 +117,7 @@ func (t *target) idle() bool {
 	t.op = nil
 	l.stop()
 	switch {
-	// Do not log the error here. If it persists, the attempt to make the database read-only logs it.
+	// Do not log the error here. A persistent error recurs in [fenceRound.fence], which logs it.
 	case l.err != nil:
 		t.opened = false
 	case l.hold:
@@ -131,9 +128,8 @@ func (t *target) idle() bool {
 	return true
 }
 
-// hold starts to acquire the database's write lock and returns without blocking. It takes a free lock
-// immediately, and otherwise waits for it in the background. If the files are not open yet, hold only records
-// when the lock was first needed.
+// hold tries to acquire the database's write lock without blocking. If the lock is busy, a goroutine waits for
+// it. If the database is not open yet, the caller must try again later.
 func (t *target) hold() {
 	if t.wantedAt == 0 {
 		t.wantedAt = bootTime()

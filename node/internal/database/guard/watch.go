@@ -57,17 +57,15 @@ type guard struct {
 	// restorePriority undoes the real-time priority that all threads get while writers are blocked. It is nil
 	// if the threads are not boosted.
 	restorePriority func()
-	// targetsKey summarizes the node's state at the last update of the set of watched databases. The set is
-	// updated again only when this summary changes.
+	// targetsKey detects changes in which databases need watching, so that most polls can skip updating them.
 	targetsKey targetsKey
-	// handled holds the databases that this process has already tried to make read-only, for the latest epoch
-	// in which it tried.
+	// The databases that need no further attempt to make them read-only in this epoch.
 	handled handledSet
 	lease   lastLease
 	// notifications tracks the goroutines that tell the voters that the databases are read-only.
 	notifications sync.WaitGroup
-	// linger holds the databases that this process made read-only after the node died. They stay open for a
-	// while, so that SQLite does not delete their WALs before the restarted node can read them.
+	// linger keeps databases open for a while after the node dies. SQLite deletes a WAL when the last
+	// connection closes, and the restarted node needs to read it.
 	linger []*fenceRound
 	// runID identifies the run of the node that started this process. A different ID means that the node has
 	// restarted.
@@ -186,8 +184,8 @@ func (g *guard) watch() error {
 	}
 }
 
-// stopped reports whether the node's process is suspended. That matters only if a database is writable and the
-// lease deadline is near or past. Otherwise stopped skips the check and returns false.
+// The stopped method reports whether the node is suspended, as by SIGSTOP, with a writable database and little
+// or no lease left.
 func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
@@ -206,8 +204,7 @@ func (g *guard) held() bool {
 // targetsKey summarizes the state that determines which databases the watchdog process keeps open. Comparing
 // two keys is a cheap way to tell whether that set of databases needs updating.
 type targetsKey struct {
-	// table identifies a version of the node's list of writable databases. It increases whenever the node
-	// rewrites the list.
+	// A counter that increases whenever the node rewrites its list of writable databases.
 	table      uint64
 	needsGuard bool
 	// handledEpoch is the last epoch in which this process tried to make databases read-only.
@@ -329,13 +326,11 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal forbids the node to make any more databases writable in the given epoch, even if the node considers its
-// lease valid. It does so by writing the epoch to shared memory.
+// seal forbids the node to make more databases writable in v's epoch. It returns v with an up-to-date list of
+// writable databases.
 //
-// The node may be making a database writable at that very moment. So seal then rereads the node's list of
-// writable databases, and returns the updated state. This closes the race, because the node adds a database to
-// the list before it checks whether the epoch is forbidden. Either the node sees the ban, or seal sees the
-// database.
+// The node may be making a database writable concurrently. The node lists the database and then checks for the
+// ban, while seal sets the ban and then reads the list. So at least one side sees the other's change.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -351,8 +346,7 @@ func (g *guard) seal(v view) view {
 // fenceAll makes all watched databases read-only. It then tells the voters, so that they can elect a new
 // primary without waiting for the lease to expire.
 //
-// It notifies the voters only if it handled every database itself. If the node has restarted or has made a
-// database read-only first, notifying them is left to the node.
+// It sends no message if a database stays writable, or if the main lsnode process takes over any of the work.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
@@ -379,8 +373,8 @@ func (g *guard) fenceAll(v view) {
 		g.log.Warn("guard fenced the databases", "reason", reason(dead), "epoch", v.epoch,
 			"databases", len(v.table.Databases), "took", time.Since(began).Round(time.Microsecond), "before_lease_end",
 			g.lease.remaining(v.epoch, closed).Round(time.Microsecond))
-		// Tell the voters that this node's databases are read-only. Do so in the background, so that an
-		// unreachable voter does not stall the watchdog process.
+		// Tell the voters that writes have stopped, which speeds up the failover. Use a goroutine, because a
+		// voter may be unreachable.
 		g.notifications.Go(func() { g.report(v, began) })
 		g.recordIfLate(v, g.lease.remaining(v.epoch, closed), waited)
 	case fencedByNode:
@@ -392,12 +386,10 @@ func (g *guard) fenceAll(v view) {
 	}
 }
 
-// recordIfLate logs an error and updates the statistics on disk if the watchdog process blocked writers too
-// late. Too late means past the lease deadline by more than the safety margin, when a new primary may already
-// have been accepting writes.
+// recordIfLate logs and counts a failure to block writers before another node could become primary.
 //
-// The caller passes the lease time that remained when writers were blocked, which is negative after the
-// deadline. The time spent waiting for write locks is only logged.
+// The "left" argument is the lease time that remained when writers were blocked. It is negative after the
+// deadline.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
@@ -430,8 +422,8 @@ func (g *guard) report(v view, began time.Time) {
 	}
 }
 
-// notifyVoters tells the voters that this node accepts no more writes in v's epoch. It authenticates as the
-// node, and returns how many voters acknowledged the message.
+// notifyVoters tells the voters that this node accepts no more writes in v's epoch, and returns how many
+// acknowledged. The watchdog process sends this message with the node's credentials.
 func (g *guard) notifyVoters(v view) (heard int, err error) {
 	token, err := secure.LoadToken(filepath.Join(g.dataDir, secure.TokenFile))
 	if err != nil {
