@@ -20,8 +20,8 @@ type Stats struct {
 	Copying     time.Duration // total duration of the checkpoints
 	Restarts    uint64        // WAL restarts
 	Kept        uint64        // checkpoints that should have restarted the WAL but could not, usually because of readers
-	// KeptSince is the time at which a checkpoint first failed to perform a due WAL restart, usually because of
-	// readers. It is zero if no such failure has occurred since the last WAL restart.
+	// KeptSince is when the WAL became stuck: a checkpoint should have restarted it but could not, usually
+	// because of readers. It is zero while the WAL is not stuck.
 	KeptSince time.Time
 	Paused    time.Duration // total time that Apply was blocked by attempts to restart the WAL
 }
@@ -76,8 +76,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 		next = r.walFrames() + r.checkpointInterval()
 		switch {
-		// The checkpoint failed or could not restart the WAL. Let the WAL grow further before the next attempt,
-		// because each failed attempt is costly.
+		// Back off: let the WAL grow further before the next checkpoint. An immediate retry could stall
+		// replication again for nothing.
 		case blocked || err != nil:
 			next += r.walFrames() / 4
 			idle.Reset(r.c.IdleAfter)
@@ -122,9 +122,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Skip the checkpoint if another program may have copied a different database over the replica. The node
-	// must set that database aside for the operator, so our WAL pages must not be written into it. If the WAL
-	// has grown too long, checkpoint anyway.
+	// Another program may have copied a different database over the replica. Postpone the checkpoint, so that
+	// the node can save that database intact for the operator. Postpone it only until the WAL reaches a size
+	// limit.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -135,9 +135,8 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 		return false, err
 	}
 	restarted, pause := false, idle || r.walFrames() >= 4*r.c.CheckpointFrames
-	// Try to restart the WAL only if the checkpoint left few frames uncopied. Many uncopied frames suggest a
-	// long-running reader, so briefly pausing Apply would not help. The threshold grows with the length of the
-	// WAL.
+	// Many uncopied frames suggest a long-running reader, which would prevent a WAL restart. Try the restart
+	// only if few frames remain.
 	if behind <= max(r.c.CheckpointFrames, r.walFrames()/25) {
 		restarted, err = r.restart(ctx, pause)
 	}
@@ -188,11 +187,11 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart tries to reset the WAL to its first frame, and reports whether it succeeded. A reset requires that
-// all frames are checkpointed and that no reader needs them. Apply is blocked meanwhile.
+// restart tries to reset the WAL to its first frame, and reports whether it succeeded. No transactions can be
+// applied meanwhile.
 //
-// If pause is true, restart first checkpoints the remaining frames, and waits a limited time for existing
-// readers to finish. Readers that start meanwhile cannot delay it, because no new commits arrive.
+// If the pause argument is true, restart tries harder: it checkpoints the remaining frames and waits briefly
+// for readers to finish.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -227,7 +226,8 @@ func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 // unusually large, because of a long-running reader or a large transaction, is truncated.
 func (r *Replica) walSizeLimit() int64 {
 	if r.apply.w.Header().MaxFrame == 0 {
-		return r.c.KeepWAL // an empty WAL does not show how much room the workload needs
+		// The WAL is empty, so its usual size cannot be estimated. Return the configured maximum.
+		return r.c.KeepWAL
 	}
 	needed := sqlitefile.FrameOffset(r.apply.w.Header().MaxFrame+1, r.c.DB.PageSize())
 	return min(r.c.KeepWAL, max(r.c.KeepWAL/2, needed+needed/2))
@@ -246,9 +246,10 @@ func (r *Replica) pauseTimeout() time.Duration {
 	return min(max(r.c.MaxPause, time.Since(r.mu.stats.KeptSince)/100), 40*r.c.MaxPause)
 }
 
-// copyRemainingLocked waits a limited time for readers of older snapshots to finish. It then syncs the
-// transaction log and checkpoints the rest of the WAL as far as readers allow. The caller holds r.apply, so no
-// frames are added meanwhile and the database file cannot get ahead of the synced log.
+// copyRemainingLocked waits briefly for readers of old snapshots to finish, and then checkpoints as much of the
+// WAL as it can.
+//
+// The caller must hold r.apply, so that the WAL does not grow meanwhile.
 func (r *Replica) copyRemainingLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {

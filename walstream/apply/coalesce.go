@@ -10,23 +10,21 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// ErrNotOneLine means that [Coalesce] cannot merge the given transactions. They have a gap, belong to different
-// databases, differ in page size, or include a [walstream.KindBase] record.
+// ErrNotOneLine means that the transactions given to [Coalesce] do not form an unbroken sequence of changes to
+// one database with one page size.
 //
-// The error can also occur later, while reading the merged transaction's pages, if the input has changed in the
-// meantime.
+// Reading the merged pages can also return this error, if the input transactions have changed since the merge.
 var ErrNotOneLine = errors.New("transactions are not consecutive")
 
 // DefaultCoalesceMemory is the default limit, in bytes, on the page images that Coalesce buffers.
 const DefaultCoalesceMemory = 64 << 20
 
-// Coalesce merges consecutive transactions into one. The result holds the newest image of each changed page,
-// except pages that a later transaction truncated away. Coalesce returns nil if txns is empty. If all inputs
-// only start a new epoch ([walstream.KindEpoch]), the result has that kind too.
+// Coalesce merges consecutive transactions into one that has the same effect. It returns nil if txns is empty.
 //
-// The memory argument limits the buffered page images, in bytes; 0 means [DefaultCoalesceMemory]. Each page
-// number takes a few more bytes. If the pages do not fit, the result's page iterator rereads txns several
-// times. txns must yield the same transactions each time; additional ones at the end are ignored.
+// The memory argument limits the bytes of page content that are buffered; 0 means [DefaultCoalesceMemory].
+//
+// If the pages do not fit, reading the result iterates over txns again. The sequence may grow in the meantime,
+// but its existing transactions must not change.
 func Coalesce(txns iter.Seq2[*walstream.Txn, error], memory int) (*walstream.Txn, error) {
 	if memory <= 0 {
 		memory = DefaultCoalesceMemory
@@ -138,8 +136,8 @@ func (c *coalescer) cachePage(p walstream.Page) {
 	copy(image, p.Data)
 }
 
-// pages returns an iterator over the merged pages. It uses the cache if everything fit, and otherwise
-// rereads the input in chunks that fit in memory.
+// pages returns an iterator over the newest version of each changed page. If the pages do not all fit in
+// memory, it loads them in chunks by rereading the transactions.
 func (c *coalescer) pages() walstream.Pages {
 	order := slices.Sorted(maps.Keys(c.newest))
 	return func(yield func(walstream.Page, error) bool) {

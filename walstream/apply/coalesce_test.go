@@ -130,8 +130,8 @@ func TestCoalesceRefuses(t *testing.T) {
 	}
 }
 
-// TestCoalesceGrowingInput checks that the result of Coalesce ignores transactions that are added to the input
-// after the call. The memory limit is low, so reading the result's pages rereads the input.
+// TestCoalesceGrowingInput checks that transactions added to the input after Coalesce returns do not affect the
+// result. A low memory limit forces the result to reread the input.
 func TestCoalesceGrowingInput(t *testing.T) {
 	txns := script(words("1a", "2a", "=2"), words("1b", "=2"))
 	n := 1
@@ -158,8 +158,7 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 			size = uint32(rng.IntN(12) + 1)
 			var line []any
 			for no := uint32(1); no <= size; no++ {
-				// A transaction must write every page that it adds to the database. It writes existing pages at
-				// random.
+				// Write every new page, and a random selection of the existing pages.
 				if no > old || i == 0 || rng.IntN(3) == 0 {
 					c := byte('a' + rng.IntN(26))
 					line = append(line, fmt.Sprintf("%d%c", no, c))
@@ -190,7 +189,7 @@ func TestCoalesceEqualsSteps(t *testing.T) {
 	}
 }
 
-// The merged transaction has an unknown number of commits if any of its inputs has.
+// Coalesce sets the Uncounted flag on the merged transaction if any input transaction has that flag.
 func TestCoalesceKeepsUncounted(t *testing.T) {
 	txns := script(words("=1", "1a"), words("=1", "1b"), words("=1", "1c"))
 	txns[1].Uncounted = true

@@ -77,13 +77,14 @@ func Create(ctx context.Context, path string, h *walstream.Header, pages walstre
 	})
 }
 
-// CreateWith is like [Create], but a callback writes the content. The callback must write each page at its
-// offset in the database file. It must also make the database read-only, by setting the write version in page 1
-// to [sqlitefile.MarkFenced]. Pages that it skips are zero, or keep their old content if the options name an
-// existing file to build in.
+// CreateWith is like [Create], but a callback writes the pages of the new replica. Skipped pages are zero,
+// unless [CreateOptions.From] supplies their content.
 //
-// The callback returns a header with the new replica's position, and a table of page checksums. That table is
-// used instead of the one in the options, and is flushed if it is backed by a file.
+// The callback must mark the database read-only, by setting the write version in page 1 to
+// [sqlitefile.MarkFenced].
+//
+// The callback returns the replica's position in a header, and its page checksums in a table. CreateWith
+// flushes that table and ignores [CreateOptions.Table].
 func CreateWith(ctx context.Context, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (err error) {
@@ -311,8 +312,8 @@ func writePages(ctx context.Context, f io.WriterAt, h *walstream.Header, pages w
 	return ctx.Err()
 }
 
-// recordNew flushes the checksum table of a replica that is about to be moved into place. It then records
-// pos in the state file, unless statePath is empty.
+// recordNew saves the page checksums and the position of a newly built replica. If statePath is empty, it saves
+// only the checksums.
 func recordNew(name string, pos walstream.Position, table *pagesum.Table, statePath string) (err error) {
 	if err := table.Flush(pos); err != nil {
 		return err

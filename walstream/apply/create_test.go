@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A newly created replica opens as if after a clean shutdown, and its pages need not all be verified.
-// Verifying them would read the whole file, and would delay writers if the node is becoming primary.
+// A newly created replica counts as cleanly shut down, so it needs no full check for damage. Such a check would
+// delay writers on a node that is becoming primary.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)

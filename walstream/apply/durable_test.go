@@ -17,7 +17,7 @@ type fakeLog struct {
 	mu   sync.Mutex
 	c    *testReplica
 	salt sqlitefile.Salt
-	// synced is the number of frames that the WAL had when the log was last synced.
+	// synced is the length of the WAL, in frames, at the last call to fakeLog.sync.
 	synced    uint32
 	calls     int
 	violation error
@@ -103,8 +103,8 @@ func TestLogFails(t *testing.T) {
 	if got := shell(t, c.path, "select count(*) from t"); got != "50" {
 		t.Fatal(got)
 	}
-	// SyncLog still fails, so Close cannot save the replica's position. The next start must therefore look like
-	// one after a crash.
+	// Close cannot save the replica's position, because the SyncLog callback always fails in this test.
+	// Reopening the replica must therefore report a crash.
 	if err := c.Close(t.Context()); !errors.Is(err, failing) {
 		t.Fatalf("got %v", err)
 	}

@@ -24,12 +24,12 @@ type EmergencyFence struct {
 	path string
 	db   *sqlitedb.DB // nil if not open
 	w    *sqlitefile.Writer
-	// lockHeld is true while this struct holds SQLite's write lock directly. It is false once the WAL writer,
-	// w, has taken over the lock.
+	// lockHeld is true while the EmergencyFence is responsible for releasing SQLite's write lock. Fence passes
+	// that responsibility to the WAL writer.
 	lockHeld bool
 
-	// former holds the -shm files of earlier databases at this path. A process that opened such a database
-	// before it was replaced can still write to it. These files are needed to lock that process out.
+	// former holds the -shm files of databases that have since been replaced. Old connections can keep writing
+	// to such a database until Fence invalidates its -shm file.
 	former []*os.File
 	// lockout keeps writers out of a database file that Fence could not open, for example because the file is
 	// damaged. It is nil until Fence meets such a file.
@@ -59,8 +59,8 @@ func (e *EmergencyFence) Stale() bool {
 	return replaced
 }
 
-// TryHold acquires the write lock without waiting. It returns false if another process holds the lock or
-// the database is not open.
+// TryHold tries to acquire the write lock without waiting, and reports whether it holds the lock. Call
+// [EmergencyFence.Open] first, or it returns false.
 func (e *EmergencyFence) TryHold() (bool, error) {
 	if e.db == nil || e.lockHeld {
 		return e.lockHeld, nil
@@ -117,9 +117,8 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 }
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
-	// The database file was replaced, but its clients can still write to the old file. Lock them out before
-	// switching to the new file. The switch closes the old file, and so releases any write lock that we hold on
-	// it.
+	// The database file was replaced, but existing connections can still write to the old file. Lock them out
+	// now, because reopening releases any write lock that is holding them back.
 	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
@@ -168,8 +167,8 @@ func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
 	return errors.Join(cause, e.w.Release(), e.Release())
 }
 
-// revokeIndex invalidates the wal-index in shm, so that the connections that use it can no longer write. It
-// takes the write lock to do so. If the revocation fails, the lock stays held.
+// revokeIndex takes SQLite's write lock and invalidates the wal-index, so that connections can no longer write.
+// If invalidating fails, it keeps the lock to block writers.
 func revokeIndex(ctx context.Context, shm *os.File) (err error) {
 	index, err := sqlitefile.MapIndex(shm)
 	if err != nil {
@@ -185,8 +184,8 @@ func revokeIndex(ctx context.Context, shm *os.File) (err error) {
 	return sqlitefile.Unlock(shm, sqlitefile.LockWrite, 1)
 }
 
-// revokeFormer locks SQLite clients out of earlier databases at this path. A client can still have such a
-// database open after its files were removed or replaced.
+// revokeFormer blocks connections that still use a removed or replaced database file. Otherwise they could keep
+// committing to that file.
 func (e *EmergencyFence) revokeFormer(ctx context.Context) error {
 	for len(e.former) > 0 {
 		shm := e.former[0]
@@ -210,12 +209,10 @@ func sameFile(a, b *os.File) bool {
 	return errA == nil && errB == nil && os.SameFile(sa, sb)
 }
 
-// lockOut is the fallback for a file that cannot be opened as a database, for example because it is damaged. It
-// blocks SQLite clients from the file. The cause argument is the error from opening it. If the lockout
-// succeeds, the result wraps both cause and [sqlitefile.ErrRevoked].
+// lockOut keeps SQLite clients away from a file that failed to open as a database, for example a damaged file.
 //
-// It returns cause unchanged if a lockout does not apply, such as for a missing or exclusively locked file. It
-// returns nil for a file from [CreatePlaceholder], which is already read-only.
+// Even on success it returns the given open error, joined with [sqlitefile.ErrRevoked]. Only an empty file from
+// [CreatePlaceholder] yields nil, because it is already read-only.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:
@@ -264,9 +261,8 @@ func (e *EmergencyFence) open(ctx context.Context) (err error) {
 	return nil
 }
 
-// retire closes a database whose file was replaced. Applications that still use the old files can commit to
-// them, even if the files have been unlinked. retire therefore keeps the old -shm file open in e.former, so
-// that Fence can lock those applications out.
+// retire closes a database whose file was replaced. It saves a separate descriptor for the old -shm file, so
+// that Fence can still block applications that write to the old database.
 func (e *EmergencyFence) retire() error {
 	shm, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", e.db.Shm().Fd()), os.O_RDWR, 0)
 	if err != nil {

@@ -76,8 +76,8 @@ func (r *Replica) clearCleanFlagLocked() error {
 		return nil
 	}
 	s := r.record.state.last
-	// Store the current boot ID, which is part of the database file's identity. After an unclean exit, the next
-	// run compares boot IDs to distinguish a process crash from a reboot.
+	// Save the current boot ID too. After an unclean exit, it tells the next process whether the host has
+	// rebooted and may have lost writes.
 	s.clean, s.file = false, r.c.DB.Identity()
 	if s.end = (sqlitedb.Written{}); r.apply.doubt == DoubtAll {
 		s.end = unverified
@@ -95,8 +95,8 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 	if r.apply.w.Held() {
 		return nil
 	}
-	// This Replica may still hold the write lock, from a failed attempt to lock out all SQLite clients. Reuse
-	// that lock if so, because taking it again would block.
+	// A failed call to [Replica.Revoke] can leave the write lock held. Reuse that lock, because taking it again
+	// would block.
 	if held == nil {
 		held, r.apply.lock = r.apply.lock, nil
 	}
@@ -113,8 +113,7 @@ func (r *Replica) acquireLocked(ctx context.Context, held *sqlitedb.WriteLock) (
 			nudge.Send(r.kick) // wake Run, which does not checkpoint without the write lock
 			return nil
 		}
-		// A failed attempt releases the write lock. A retry must therefore take a new lock, even if the caller
-		// passed one in.
+		// The write lock is released below, so the next iteration must acquire it again.
 		held = nil
 		if err = errors.Join(err, lock.Release()); !errors.Is(err, sqlitefile.ErrTornIndex) {
 			return err
@@ -154,8 +153,8 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 		return nil
 	}
 	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
-		// Page 1 is invalid, perhaps because another program is still writing the file. Do not commit it: the copy
-		// in the WAL would hide the valid page 1 that the program writes later.
+		// Page 1 is invalid, perhaps because another program is still writing the file. Leave it alone: an
+		// edited copy in the WAL would hide the finished page.
 		return err
 	}
 	sqlitefile.SetMark(buf, mark)
@@ -177,15 +176,14 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 	return nil
 }
 
-// Unfence makes the database writable again: it clears the read-only flag in page 1 and releases the write
-// lock. It returns the end of the WAL, where the applications' commits will start. Connections that saw the
-// flag stay read-only until they are reopened. If the flag cannot be cleared, the database remains read-only.
+// Unfence makes the database writable again and releases the write lock. It returns the WAL location at which
+// new commits will start. Connections that became read-only must be reopened before they can write.
 //
-// Unfence does not fsync the WAL, so a power loss can bring back the flag or lose applied transactions. Once an
-// application makes a durable commit, its fsync covers those earlier writes as well.
+// Unfence does not fsync the WAL. Until an application commits durably, a power loss can undo the change and
+// lose recently replicated transactions.
 //
-// Applications can now change the file, so the Replica no longer knows its position. Unfence records that fact
-// durably. After the next Fence, even in a new process, call Settle or Repair before Apply.
+// Afterwards the replica's position is unknown, even across a restart. Replication cannot resume until
+// [Replica.Settle] or [Replica.Repair] sets a position.
 func (r *Replica) Unfence(ctx context.Context) (walstream.Place, error) {
 	r.record.Lock()
 	defer r.record.Unlock()

@@ -177,8 +177,7 @@ func TestFenceHeld(t *testing.T) {
 	if err := c.FenceHeld(t.Context(), lock); err != nil {
 		t.Fatal(err)
 	}
-	// The Replica's write lock must also block other code in this process. Taking a snapshot needs the write
-	// lock, so this call must time out.
+	// The Replica now owns the write lock. Snapshot needs the same lock, so it must time out.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := c.db.Snapshot(ctx, false); !errors.Is(err, context.DeadlineExceeded) {
@@ -296,8 +295,7 @@ func TestUnfencedIsUnsettled(t *testing.T) {
 		if err := c.Apply(t.Context(), txn); !errors.Is(err, apply.ErrUnsettled) || c.Start() != want {
 			t.Fatalf("start %s: %v", c.Start(), err)
 		}
-		// The replica has been writable, so its position is unknown. Sync has no position to save, but must
-		// still succeed.
+		// Sync must succeed even though the replica's position is unknown.
 		if err := c.Sync(t.Context()); err != nil {
 			t.Fatal(err)
 		}

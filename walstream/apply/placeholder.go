@@ -23,9 +23,8 @@ func CreatePlaceholder(path string, mode os.FileMode) error {
 	return createPlaceholder(path, func(f *os.File) error { return f.Chmod(cmp.Or(mode, durable.DatabaseMode())) })
 }
 
-// CreatePlaceholderLike is like [CreatePlaceholder]: it creates an empty read-only database that reserves path
-// for a replica. The old argument describes the file that the replica replaces. The new file gets that file's
-// mode and, if permitted, its owner and group. The replica inherits them unless [CreateOptions] overrides them.
+// CreatePlaceholderLike is like [CreatePlaceholder], but copies the mode of an earlier file and, if permitted,
+// its owner and group. By default, a replica later created at path inherits them.
 func CreatePlaceholderLike(path string, old os.FileInfo) error {
 	return createPlaceholder(path, func(f *os.File) error { return durable.TakeOver(f, old) })
 }

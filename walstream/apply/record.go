@@ -14,18 +14,18 @@ import (
 
 // Record is the information that the state file holds about a database file.
 type Record struct {
-	// Mine is true if the state file was written for this database file. If it is false, the other fields are
-	// zero.
+	// Mine is true if the saved information belongs to the current database file, and not to an earlier file at
+	// the same path. Otherwise the other fields are zero.
 	Mine bool
-	// Open is true if the database may have been open to writers since its position was saved. Its content may
-	// then differ from that position.
+	// Open is true if applications may have written to the database, so that the saved position may be out of
+	// date.
 	Open bool
-	// Odd reports that the file was found to have changes made outside SQLite; see [Replica.NoteOdd].
+	// Odd is true if a program was found to have modified the database file without using SQLite.
 	Odd bool
 	// Position is the position recorded for the file. It is zero if the file's content is unknown.
 	Position walstream.Position
-	// Ended is true if an earlier run ended in a clean shutdown and saved the database file's size and
-	// modification time.
+	// Ended is true if the replica was shut down cleanly and saved the file's size and modification time, for
+	// detecting later changes.
 	Ended bool
 }
 
@@ -43,8 +43,10 @@ func (r *Replica) Record() Record {
 	return r.record.state.last.record(r.c.DB.Identity())
 }
 
-// Recorded returns the record that the state file holds for the database at path, which this process must not
-// have open. A missing file is not an error. If either file is missing, the record is zero.
+// Recorded reads a replica's saved information from statePath. It returns a zero Record if the state file or
+// the database does not exist.
+//
+// This process must not have the database open.
 func Recorded(statePath, path string) (Record, error) {
 	if _, err := os.Stat(statePath); err != nil {
 		return Record{}, ignoreAbsent(err)
@@ -67,9 +69,10 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters durably records that applications may soon write to the database. [Replica.Unfence] must record
-// this before it makes the database writable, so calling ExpectWriters in advance saves an fsync there. The
-// effect lasts until the Replica next saves its position.
+// ExpectWriters records on disk that applications may soon write to the database. Calling it early spares
+// [Replica.Unfence] an fsync.
+//
+// The note is erased when the replica next saves its position.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -81,23 +84,25 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect durably records that applications may have written to the replica, so that its position is no longer
-// known. [Replica.Apply] rejects transactions until [Replica.Settle] or [Replica.Repair] establishes a position
-// again. Unlike [Replica.Forget], Suspect keeps the information saved about the file.
+// Suspect records on disk that applications may have written to the replica. The last saved position stays on
+// disk, but is no longer trusted.
+//
+// Replication cannot resume until [Replica.Settle] or [Replica.Repair] sets a position.
 func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd durably records that the database file was changed other than by a commit, for example by a program
-// that bypassed SQLite. The replica's position is then unknown, and applying a transaction requires a known
-// position. Call [Replica.Settle] or [Replica.Repair] to establish one.
+// NoteOdd records on disk that a program has modified the database file without using SQLite.
+//
+// The replica's position becomes unknown, so replication cannot resume until [Replica.Settle] or
+// [Replica.Repair] sets a position.
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
-// Forget declares that the database's content may be overwritten. It discards the replica's position, in memory
-// and on disk. It also sets the read-only flag in the file's header, which identifies the file as a replica
-// rather than an application's database. The caller must first save any data that it wants to keep.
+// Forget discards the replica's position, in memory and on disk, and marks the file as a read-only replica.
+//
+// Replication may then overwrite the content, so the caller must first save any data that it wants to keep.
 func (r *Replica) Forget(ctx context.Context) error {
 	if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 		return err
@@ -106,8 +111,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition marks the replica's position as unknown, for when the database's content may no longer
-// match it. It first saves the reason to disk: the callback edits the state that is written.
+// invalidatePosition marks the replica's position as unknown. It first updates the replica's on-disk state with
+// the given function.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -172,8 +177,10 @@ func (r *Replica) clearReleased() {
 	}
 }
 
-// RecordOpen records in the state file that applications may have written to the database at path. Unlike
-// [Replica.Suspect], it is for a database that this process does not have open.
+// RecordOpen saves a note in statePath that applications may have written to the database, so its last saved
+// position cannot be trusted.
+//
+// This process must not have the database open.
 func RecordOpen(statePath, path string) error {
 	id, err := identify(path)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// An empty state file does not describe a database file that is missing.
+// The function Recorded returns a zero Record and no error if the database file does not exist.
 func TestRecordedWithoutDatabase(t *testing.T) {
 	dir := t.TempDir()
 	state := filepath.Join(dir, "state")

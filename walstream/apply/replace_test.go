@@ -53,9 +53,8 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// TestWrittenOverIsLeftAlone checks that Run does not checkpoint after another database was copied over the
-// replica. That database must stay unchanged, so that the node can save it for the operator. This must hold
-// whether or not the caller has noticed the overwrite.
+// TestWrittenOverIsLeftAlone copies another database over a replica. Background checkpoints must not modify
+// that database, so that it can be saved for the operator.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

@@ -19,8 +19,8 @@ import (
 
 // Errors that callers can test for with errors.Is.
 var (
-	// ErrChecksum means that a replica's content does not or would not have the expected checksum. After this
-	// error, Apply and Repair have made no part of the transaction visible, and Create has installed no file.
+	// ErrChecksum means that the content of a replica would not match the expected checksum. Readers see no
+	// part of the rejected change.
 	ErrChecksum = errors.New("checksum mismatch after the transaction")
 	// ErrGap means that the transaction does not start at the replica's position.
 	ErrGap = errors.New("transaction does not follow the replica's position")
@@ -58,14 +58,13 @@ type Config struct {
 	// IdleAfter is how long the replica must go without a transaction to count as idle. An idle replica
 	// checkpoints its WAL and saves its position to disk. The default is 3 s.
 	IdleAfter time.Duration
-	// MaxPause limits how long a WAL restart waits for readers, while it blocks Apply. A restart waits up to
-	// twice, and the limit applies to each wait. The default is 5 ms.
+	// MaxPause limits each wait for readers during a WAL restart, because replication stalls meanwhile. The
+	// default is 5 ms.
 	//
 	// If readers keep preventing restarts, the limit grows gradually, up to 40 times MaxPause.
 	MaxPause time.Duration
-	// KeepWAL is the largest size in bytes that the -wal file may keep when the WAL restarts. A larger file is
-	// truncated to zero. To free unused space, a file over half this size is also truncated if the WAL filled
-	// little of it. The default is the size of 8*CheckpointFrames frames.
+	// KeepWAL is a size limit in bytes for the -wal file. A WAL restart truncates the file if it is larger, and
+	// may do so from half this size. The default is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
 	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The result is nil for
@@ -106,17 +105,17 @@ const (
 	StartUnfenced
 	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
-	// StartCrashed means that the previous process did not shut down cleanly, but the host did not reboot. The
-	// replica may be ahead of the position that it last saved, but is not ahead of the caller's transaction
-	// log. To recover, the caller merges the logged transactions after that position and applies them as one.
+	// StartCrashed means that the previous process crashed, but the host did not reboot. The replica may be
+	// ahead of its saved position.
+	//
+	// The caller's transaction log has every transaction since the saved position. To recover, merge them and
+	// apply them as one.
 	StartCrashed
-	// StartRebooted means that the host rebooted without a clean shutdown, as after a power loss. The replica
-	// may contain transactions that never reached the disk in the caller's transaction log. The caller must
-	// therefore find out the replica's position before applying anything.
+	// StartRebooted means that the host went down without a clean shutdown, as in a power loss. The replica may
+	// be ahead of the caller's transaction log, so its content must be verified before replication resumes.
 	StartRebooted
-	// StartTouched means that the file's content may not match its saved position. Either the file was modified
-	// after a clean shutdown, or the previous run already distrusted it. The caller must verify the pages
-	// against their checksums before applying anything.
+	// StartTouched means that the file was modified after a clean shutdown, or was already suspected of damage.
+	// The caller must verify every page before replication resumes.
 	StartTouched
 )
 
@@ -139,8 +138,7 @@ func (s Start) String() string {
 	return fmt.Sprintf("Start(%d)", int(s))
 }
 
-// Doubt specifies how many of a replica's pages must be compared with their stored checksums before the
-// replica's position can be trusted: none, a sample or all.
+// A Doubt says how much of a replica must be checked for damage: no pages, a sample, or all pages.
 type Doubt int
 
 // These values say how many of a replica's pages must be checked for damage, from none to all.
@@ -178,17 +176,16 @@ type Replica struct {
 		lock   *sqlitedb.WriteLock // excludes other users of the write lock in this process
 		update *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
 		page1  []byte              // reused buffer for page 1; nil while idle
-		// marked is true if the read-only flag on page 1 is known to be on disk. It is reset when SQLite's
-		// write lock is released.
+		// marked is true if the database's read-only flag is known to be on disk. That is certain only while
+		// the write lock keeps other writers out.
 		marked bool
-		// clean is true if the state file showed a clean shutdown when the Replica was opened. Fence clears it,
-		// and so does invalidating the position.
+		// clean is true while the on-disk state still shows the previous process's clean shutdown. Transactions
+		// are rejected until that flag is cleared.
 		clean bool
 		doubt Doubt // verification needed before the applied position can be trusted
 	}
 	record struct {
-		// This mutex is held while writing the state file. To hold both r.record and r.apply, lock r.record
-		// first.
+		// This mutex, r.record, serializes writes to the state file. Lock it before r.apply.
 		sync.Mutex
 		state *stateFile
 	}
@@ -200,8 +197,8 @@ type Replica struct {
 	}
 }
 
-// Open prepares a replica for applying and reads its state file. It neither locks the database nor changes
-// its content; call Fence for that.
+// Open opens a replica and loads its saved position. It does not lock or modify the database. Call
+// [Replica.Fence] before applying transactions.
 func Open(c Config) (_ *Replica, err error) {
 	c = c.withDefaults()
 	if c.Table.PageSize() != c.DB.PageSize() {
@@ -295,8 +292,8 @@ func (r *Replica) Distrust() {
 	r.apply.doubt = DoubtAll
 }
 
-// Applied returns the position that readers see, or zero if the replica's content is unknown. After a crash it
-// starts at the position in the state file, although readers may already see later transactions.
+// Applied returns the replica's position, or zero if it is unknown. Right after a crash, the result can lag
+// behind the replica's real content.
 func (r *Replica) Applied() walstream.Position {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -311,8 +308,11 @@ func (r *Replica) Durable() walstream.Position {
 	return r.mu.durable
 }
 
-// Settle declares that the database's content is at pos. The caller must already know this, for example from
-// comparing the pages with their checksums. The page checksums in Config.Table must match that content.
+// Settle sets the replica's position without changing its content, so that transactions can be applied from
+// there.
+//
+// Settle checks nothing. The caller must have verified that both the content and the page checksums in
+// Config.Table match pos.
 func (r *Replica) Settle(pos walstream.Position) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -332,9 +332,10 @@ func (r *Replica) setApplied(pos walstream.Position) {
 // Replica holds SQLite's write lock.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close releases SQLite's write lock but leaves the read-only flag in the database header. If the Replica holds
-// the lock and knows its position, Close first records that position and a clean shutdown in the state file.
-// Run must have returned, and the Replica cannot be used afterwards.
+// Close releases SQLite's write lock, but does not make the database writable. If it held the lock, it first
+// saves the replica's position, if known, and records a clean shutdown.
+//
+// [Replica.Run] must have returned. The Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {
 	var errs []error
 	r.apply.Lock()
@@ -367,8 +368,8 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// The file's header lacks the read-only flag of a replica, which suggests that the file was overwritten.
-	// The exception is a file whose content was verified and has not changed since.
+	// The file is not marked read-only as a replica should be. Assume that it was overwritten, unless it has
+	// been verified and is unchanged since.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
@@ -407,12 +408,11 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := r.files.SyncWAL(); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}
-	// If another database was copied over the replica, do not set the read-only flag in that database's header.
-	// With the flag, the node would mistake the file for a damaged replica and repair it instead of saving it
-	// in quarantine.
+	// If another database was copied over the replica, do not mark it read-only. The node would then mistake it
+	// for a replica and overwrite it, instead of quarantining it.
 	if !overwritten {
-		// Before saving the position, set the read-only flag in the database file itself, not only in the WAL.
-		// If the flag is missing later, that shows that the file was overwritten.
+		// Set the read-only flag in the main database file, not only in the WAL. A missing flag then reveals
+		// that someone has overwritten the file.
 		if err := r.c.DB.MarkFile(ctx, sqlitefile.MarkFenced); err != nil {
 			return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 		}

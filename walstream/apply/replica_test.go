@@ -175,8 +175,8 @@ func TestStart(t *testing.T) {
 
 	c = open(t, path, nil)
 	expect(c, apply.StartCrashed, one.Post)
-	// The simulated crash came before the replica saved its position after this transaction. Apply the
-	// transaction again, as a recovering node would.
+	// The crash left the saved position one transaction behind. Apply that transaction again, as a recovering
+	// node would.
 	c.mustApply(t, two)
 	assertSameRows(t, s, path, "select * from t")
 	c.close(t)

@@ -36,9 +36,10 @@ func (r *Replica) revokeLocked(ctx context.Context) (err error) {
 	return r.releaseLocked()
 }
 
-// revokeInsteadLocked locks all SQLite clients out by making the wal-index unusable. It is the fallback when
-// the read-only flag cannot be committed to page 1, and cause is the error from that attempt. The returned
-// error wraps cause and, if the lockout succeeded, [sqlitefile.ErrRevoked].
+// revokeInsteadLocked is the fallback when the database could not be made read-only. It locks SQLite clients
+// out by invalidating the wal-index.
+//
+// It always returns the original error, joined with [sqlitefile.ErrRevoked] if the lockout succeeded.
 func (r *Replica) revokeInsteadLocked(ctx context.Context, cause error) error {
 	if err := r.revokeLocked(ctx); err != nil {
 		return errors.Join(cause, err)

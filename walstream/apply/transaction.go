@@ -21,9 +21,10 @@ func (r *Replica) Apply(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, false)
 }
 
-// Repair is like Apply, but t need not start at the replica's position: t.Pre is ignored. t must contain every
-// page in which the replica differs from the content at t.Post. The page checksums in Config.Table must match
-// the replica's actual content.
+// Repair is like [Replica.Apply], but works from any position. The transaction must contain every page that
+// differs between the replica and the desired result.
+//
+// The page checksums in Config.Table must match the replica's current content.
 func (r *Replica) Repair(ctx context.Context, t *walstream.Txn) error {
 	return r.applyTxn(ctx, t, true)
 }
@@ -55,9 +56,8 @@ func (r *Replica) applyTxn(ctx context.Context, t *walstream.Txn, repair bool) e
 	return nil
 }
 
-// rewriteOverwrittenLocked repairs pages that another process overwrote in the database file after a
-// checkpoint. The WAL still has the correct pages, but SQLite will not copy them a second time. Committing them
-// again makes the next checkpoint restore them.
+// rewriteOverwrittenLocked repairs pages that another process overwrote in the database file. If the WAL still
+// has a good copy of such a page, it commits that copy again, so that the next checkpoint restores the page.
 func (r *Replica) rewriteOverwrittenLocked() error {
 	count, err := r.apply.w.PageCount()
 	if err != nil {
@@ -74,8 +74,8 @@ func (r *Replica) rewriteOverwrittenLocked() error {
 func (r *Replica) checkLocked(t *walstream.Txn, repair bool) error {
 	at := r.Applied()
 	switch {
-	// Applying requires the write lock. The clean-shutdown flag on disk must also have been cleared, or a later
-	// crash would look like a clean shutdown.
+	// Refuse without the write lock. Also refuse while the on-disk state still says "shut down cleanly",
+	// because a crash would then go undetected.
 	case !r.apply.w.Held(), r.apply.clean:
 		return ErrNotFenced
 	case !repair && at.IsZero():
@@ -123,9 +123,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 				t.PageCount)
 		}
 		if last == 0 && p.No != 1 && r.apply.w.Header().MaxFrame == 0 {
-			// Start every WAL of a replica with page 1, which carries the replica's read-only flag. An ordinary
-			// database does not have that flag. So if one is later put at this path, the flag in the WAL shows
-			// that the WAL belongs to another file.
+			// Start each WAL with page 1, which carries the replica's read-only flag. If an ordinary database
+			// later replaces the file, the flag reveals that the WAL is left over from the replica.
 			if err := r.rewritePage1Locked(); err != nil {
 				return err
 			}

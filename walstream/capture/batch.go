@@ -47,13 +47,13 @@ type batch struct {
 	pageCount uint32 // database size after the batch
 	// minPageCount is the smallest size, in pages, that the database had after any commit in this batch.
 	minPageCount uint32
-	// marked is true if the batch's newest image of page 1 has a header that makes the database read-only.
+	// marked is true if these commits leave the database marked as read-only in its header.
 	marked   bool
 	refs     []pageRef // one per page, sorted by page number
 	images   []byte    // page images in the order of refs, if inMemory
 	inMemory bool
-	// unsealed is true if some of the batch's frames lack their salts and checksum. SQLite up to 3.49 can
-	// commit such frames.
+	// unsealed is true if some frames were committed without checksums, which SQLite up to 3.49 can do. Crash
+	// recovery would discard such frames.
 	unsealed bool
 	frames   *frames
 }
@@ -82,12 +82,10 @@ func (r *reader) buffer() []byte {
 // releaseBuffers frees all buffers. No batch may be in use.
 func (r *reader) releaseBuffers() { r.batch, r.frames, r.page = batch{}, frames{db: r.db}, nil }
 
-// read returns the changes committed between the given WAL location and the wal-index header h. oldCount is the
-// database size in pages at that location. The batch is valid until the next read. The caller must hold a read
-// lock that keeps these frames in the WAL.
+// read returns the changes committed to the WAL since the given location. h is the current wal-index header,
+// and oldCount is the database's page count at the starting location.
 //
-// Only the newest image of each page is checksummed, because under load the WAL holds the same few pages many
-// times.
+// The result is valid until the next call. The caller must hold a read lock that keeps the frames in the WAL.
 func (r *reader) read(from walPoint, oldCount uint32, h sqlitefile.IndexHeader) (*batch, error) {
 	b := &r.batch
 	*b = batch{
@@ -167,9 +165,10 @@ type commitScan struct {
 	// marked is true if the most recently scanned image of page 1 has the read-only flag set in its header.
 	marked bool
 
-	// prevPage1Sum is the checksum that page 1 had before the scan began, or 0 if it is not available. It helps
-	// to recognize a commit that only clears the read-only flag in the header, because checksums ignore that
-	// flag. It is used for the first image of page 1 and then reset to 0.
+	// prevPage1Sum is the checksum of page 1 before the scan, or 0 if it is unknown or already used.
+	//
+	// Checksums ignore the database's read-only flag. A commit that only clears the flag is therefore
+	// recognizable by an unchanged checksum.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -178,9 +177,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// Detect the commit with which lsnode made the database writable, so that it is not counted as an
-		// application's commit. It changes only the read-only flag in page 1. Checksums ignore that flag, so
-		// the page's checksum stays the same.
+		// Checksums ignore the read-only flag in page 1. If this write leaves the checksum unchanged, assume
+		// that it was lsnode clearing the flag, not an application.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
@@ -208,9 +206,8 @@ func (b *batch) dedupe() {
 	b.refs = b.refs[:end]
 }
 
-// addGrownPages completes a batch in which the database grew. Some of the new pages may have no WAL frame in
-// the batch, for example if one commit truncated them and a later one brought them back. A replica needs their
-// content, so addGrownPages adds them to the batch.
+// addGrownPages adds any pages that the database gained without writing them to the WAL, because replicas need
+// their content too. This can happen when the database shrinks and then grows again.
 func (r *reader) addGrownPages(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())
@@ -255,8 +252,8 @@ func (r *reader) load(b *batch) error {
 	return nil
 }
 
-// image reads the batch's i-th page into buf. If that is page 1, it clears the read-only flag in the database
-// header.
+// image reads the batch's i-th page into buf. It returns page 1 in its writable form, because that is the form
+// that is checksummed and replicated.
 func (b *batch) image(i int, buf []byte) error {
 	e := b.refs[i]
 	if e.frame == 0 {

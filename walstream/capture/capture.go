@@ -39,16 +39,15 @@ type Capture struct {
 	load          bulkLoad
 	forceBackoff  backoff
 	lastSizeCheck time.Time // when shrinkWALLocked last checked the size of the -wal file
-	// lastFileState holds the database file's change time and size and the checkpoint progress, as last
-	// observed. If the file has changed since then without a checkpoint, a program has bypassed SQLite.
+	// lastFileState is the last observed state of the database file. A change since then that no checkpoint
+	// explains means that a program has bypassed SQLite.
 	lastFileState fileState
-	// suspect is true if a program may have written to the database file without SQLite. While it is set,
-	// capture compares every page with its checksum before shipping. It is cleared when that comparison passes,
-	// and by Resume or Rebase.
+	// suspect is true if a program may have written to the database file without SQLite. Every page must then
+	// be verified before more commits are shipped.
 	suspect bool
-	// tainted holds an error once capture finds a commit that is based on a damaged page. Here, damaged means
-	// that a program overwrote the page without using SQLite. Capture then refuses to ship new commits until it
-	// is started again with [Capture.Resume] or [Capture.Rebase].
+	// tainted is set when an application commits a change to a page that was overwritten outside SQLite. Such a
+	// commit may be corrupt, so shipping fails with this error until the next [Capture.Resume] or
+	// [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
 	// forcedSalt lets capture detect that its last attempt to force a WAL restart had no effect. It is the
@@ -56,8 +55,8 @@ type Capture struct {
 	// been noticed.
 	forcedSalt  sqlitefile.Salt
 	checkpoints sync.WaitGroup // background checkpoints started by Run
-	// awaited is the wal-index header that was current when capture last busy-waited for a checkpoint to
-	// finish. Capture does not busy-wait again until the header changes. Only Run's loop uses this field.
+	// awaited keeps the polling loop from busy-waiting twice for the same checkpoint. It is the wal-index
+	// header at the last such wait. Only that loop uses it.
 	awaited sqlitefile.IndexHeader
 
 	mu struct {
@@ -177,8 +176,7 @@ type pollResult struct {
 	header sqlitefile.IndexHeader
 	// copied is the number of WAL frames that were already checkpointed when the poll began.
 	copied uint32
-	// idle is true if the poll had nothing to do: the WAL had no new frames, and capture kept the same read
-	// lock.
+	// idle is true if the poll had nothing to do: no commits to ship and no locks to change.
 	idle bool
 	// captured is true if the poll found new frames or a restarted WAL.
 	captured bool
@@ -228,16 +226,15 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// switchReadLockLocked allows or prevents a WAL restart by choosing which SQLite read lock to hold. It allows a
-// restart if every frame has been checkpointed. The caller must already have captured all frames that the given
-// wal-index header covers.
+// switchReadLockLocked moves to a read lock that lets the WAL restart, if every frame is checkpointed.
+// Otherwise it moves to one that prevents a restart. It returns true if it failed for now and should be retried
+// soon.
 //
-// It returns true if the lock cannot be switched yet. The caller should then poll again soon.
+// The caller must already have captured all frames up to h.MaxFrame.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// If the WAL has just restarted, the number of checkpointed frames may refer to the new WAL, which is not
-	// captured yet. Keep the current read lock in that case. SQLite changes the salt before it resets that
-	// number, so the salt must be checked second.
+	// If the WAL has just restarted, the frame count read above may belong to the new WAL, so keep the current
+	// lock. SQLite changes the salt before it resets that count, so this check must come after the read.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -264,9 +261,8 @@ func (c *Capture) captureLocked(ctx context.Context, h sqlitefile.IndexHeader) e
 	return c.shipLocked(ctx, b)
 }
 
-// resealLocked adds the checksums to frames that SQLite committed without them. Recovery would discard
-// those commits once the wal-index is gone, which happens when the host crashes or the last connection
-// closes. The caller holds the write lock.
+// resealLocked fills in missing WAL frame checksums, which SQLite up to 3.49 can omit. Without them, SQLite
+// would discard those commits when it next recovers the WAL. The caller holds the write lock.
 func (c *Capture) resealLocked() error {
 	if !c.unsealed {
 		return nil
@@ -378,8 +374,7 @@ func (c *Capture) countLocked(commits, pages int) {
 	c.mu.stats.Pages += uint64(pages)
 }
 
-// shipPendingLocked ships c.pending, if it is set. That batch holds the commits that capture read into memory
-// while it blocked writers to let the WAL restart.
+// shipPendingLocked ships any commits that were buffered in memory while writers were blocked.
 func (c *Capture) shipPendingLocked(ctx context.Context) error {
 	if c.pending == nil {
 		return nil

@@ -60,11 +60,9 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 	return time.Since(k.last.at) > d
 }
 
-// due reports whether a checkpoint should start now. One is due when the number of WAL frames not yet
-// checkpointed reaches the threshold.
+// due reports whether a checkpoint should start now. None starts until the WAL has at least threshold frames.
 //
-// Once the WAL itself is that long, a smaller remainder is also checkpointed, but only after a pause. A
-// checkpoint that readers blocked is likewise retried only after a pause.
+// If little is left to copy, or readers blocked the last checkpoint, the next one is delayed.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -112,12 +110,11 @@ func (k *checkpointer) pass() (left uint32, busy bool, err error) {
 	return h.MaxFrame - min(copied, h.MaxFrame), !ran, nil
 }
 
-// copyAll tries to checkpoint the whole WAL and returns the number of frames still to be copied. The caller
-// must block writers, so that no new commit triggers an automatic checkpoint.
+// copyAll tries to checkpoint the whole WAL and returns the number of frames left. The caller must block
+// writers.
 //
-// If another checkpoint is running, copyAll polls for up to longestHold instead of blocking on the checkpoint
-// lock. A blocking wait would acquire the lock even if nothing were left to copy. That could make an
-// application's checkpoint fail.
+// If another checkpoint is running, copyAll polls for up to longestHold. It does not queue for the checkpoint
+// lock, because taking that lock needlessly can make an application's checkpoint fail.
 func (k *checkpointer) copyAll(ctx context.Context) (left uint32, err error) {
 	for start := time.Now(); ; time.Sleep(checkpointRetry) {
 		left, busy, err := k.pass()
@@ -162,8 +159,8 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 		return nil
 	}
 	if c.forcedSalt == h.Salt {
-		// The last attempt to force a WAL restart had no effect: a restart changes the WAL's salt, and the salt
-		// is still the same. Most likely a reader was still using the WAL when the next writer arrived.
+		// The WAL's salt is unchanged, so the last attempt to force a restart failed. Most likely a reader was
+		// active, and SQLite does not restart a WAL that is being read.
 		c.forcedSalt = sqlitefile.Salt{}
 		c.forceBackoff.failed()
 		return nil
@@ -176,9 +173,10 @@ func (c *Capture) shortenLocked(ctx context.Context, h sqlitefile.IndexHeader, t
 	return c.forceRestartLocked(ctx)
 }
 
-// forceRestartLocked briefly blocks writers to checkpoint the whole WAL, so that the WAL can restart. Usually
-// most frames are already checkpointed, so only the last few are copied and synced while writers wait. New
-// commits are buffered in memory and shipped after writers are unblocked, because the Sink may block.
+// forceRestartLocked briefly blocks writers and checkpoints the whole WAL, so that the WAL can restart. If
+// readers or writers are in the way, it gives up without an error.
+//
+// It ships new commits only after it has unblocked writers, because shipping can be slow.
 func (c *Capture) forceRestartLocked(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, holdWait)
 	defer cancel()
@@ -252,8 +250,7 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 	now, cancel := context.WithCancel(ctx)
 	cancel() // with a canceled context, Restart tries once and does not wait for readers
 	_, err := w.Restart(now, maxIdleWALBytes)
-	// The WAL writer shares the caller's write lock, so this call releases that lock. The caller no longer
-	// needs it.
+	// This also releases the caller's write lock, which is no longer needed.
 	return errors.Join(err, w.Release())
 }
 
@@ -310,8 +307,8 @@ func (c *Capture) noteHold(d time.Duration) {
 	c.mu.stats.LongestHold = max(c.mu.stats.LongestHold, d)
 }
 
-// checkpoint starts a checkpoint in the background, so that capture does not wait for the disk. Run waits
-// for it before returning.
+// checkpoint starts a checkpoint in the background, so that shipping commits does not wait for the disk.
+// [Capture.Run] does not return until the checkpoint ends.
 func (c *Capture) checkpoint(ctx context.Context, t *filewatch.Target) {
 	k := c.ckpt
 	c.checkpoints.Go(func() {

@@ -63,8 +63,8 @@ type Config struct {
 	// is 600, so that capture acts before SQLite's automatic checkpoint at 1,000 frames, which runs in the
 	// application.
 	CheckpointFrames uint32
-	// ForceFrames is the WAL length in frames from which capture may briefly block writers so that the WAL can
-	// restart. The default is 900.
+	// ForceFrames is a WAL length in frames. Once the WAL is this long, writers may be blocked briefly so that
+	// it can restart. The default is 900.
 	ForceFrames uint32
 	// NoCheckpoint stops capture from running checkpoints and from forcing the WAL to restart. The application
 	// must then keep the WAL short itself.
@@ -114,11 +114,13 @@ var (
 	// WAL does not match the wal-index, or if [sqlitefile.RevokeIndex] has disabled the wal-index. If the
 	// database file is missing, the error also wraps fs.ErrNotExist. Close the DB and reopen it.
 	ErrReplaced = errors.New("the database file was replaced")
-	// ErrRewritten means that the database file was changed other than through SQLite's WAL. This package
-	// reports it as a [*Rewritten]. To continue despite the damaged pages, call [Capture.Ignore].
+	// ErrRewritten means that pages of the database file were changed outside SQLite. The error is a
+	// [*Rewritten].
 	//
-	// To capture the changes instead, reopen the DB and call [Capture.Rebase]. Without reopening, SQLite would
-	// keep using the old database size that is cached in the wal-index.
+	// To continue without replicating those pages, call [Capture.Ignore].
+	//
+	// To replicate them, reopen the DB and call [Capture.Rebase]. Reopening is necessary because SQLite caches
+	// the old database size.
 	ErrRewritten = errors.New("the database file was written to outside SQLite")
 	// ErrNotResumed means that the Capture was used before [Capture.Resume] or [Capture.Rebase] had started it
 	// successfully, or after it was closed.
@@ -129,9 +131,8 @@ var (
 // captured frame. It wraps [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile reports that the database file has the same device and inode as at the last captured commit, and
-	// that the host has not rebooted. Unless the file was overwritten in place, the database then contains all
-	// captured commits, and possibly newer ones.
+	// SameFile is true if the database file has not been replaced, and the host has not rebooted, since the
+	// last captured commit. The file should then still contain every captured commit.
 	SameFile bool
 }
 

@@ -56,7 +56,8 @@
 // holds the lock during a bulk load and runs the checkpoints itself. If the WAL still grows too long, capture
 // releases the lock so that the application checkpoints too.
 //
-// A checkpoint that has copied every frame still holds read lock 0 for a moment.
+// A checkpoint keeps read lock 0 for a moment after it has copied the last frame. Capture's switch to that lock
+// can therefore fail, and is retried.
 //
 // FULL, RESTART and TRUNCATE checkpoints wait for readers whose marks limit the copying, which an unused mark
 // does not. They hold the write lock while they wait. Code that waits for the write lock must therefore hold no
@@ -68,9 +69,8 @@
 // are blocked.
 //
 // The kernel removes a one-shot inotify watch inside the application's write call. At a few hundred commits per
-// second, that slows commits by up to a quarter. Capture therefore uses persistent watches, and turns off their
-// events only while a file keeps reporting writes. Doing so after every event would add 80 µs of system calls
-// to the lag of an isolated commit.
+// second, that slows commits by up to a quarter. Capture therefore uses persistent watches. It mutes a watch
+// only during a burst of writes, because muting would add 80 µs to the lag of an isolated commit.
 //
 // An empty WAL does not prove that no commit was missed. Every database has an empty WAL, with zero salts,
 // after its last connection closes.

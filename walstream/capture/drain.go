@@ -56,8 +56,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.release()
 	for {
-		// Ship the existing commits before blocking writers. Commits that arrive after this step must be
-		// buffered in memory, so there should be few of them.
+		// Ship the existing commits before blocking writers. Any that remain must be held in memory until
+		// writers are unblocked.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -75,9 +75,10 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 }
 
-// snapshotLocked opens a database snapshot and buffers in memory the commits in it that have not been shipped
-// yet. It blocks writers meanwhile, so that the two match exactly. It returns nil and no error if the caller
-// should retry, because the commits do not fit in memory or the wal-index is inconsistent.
+// snapshotLocked briefly blocks writers and opens a database snapshot. It saves any unshipped commits in
+// c.pending; shipping them advances the position to exactly that of the snapshot.
+//
+// It returns nil and no error if the caller should retry.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {
@@ -94,9 +95,11 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 	return c.db.Snapshot(ctx, true)
 }
 
-// blockWritersLocked acquires the write lock, and keeps capturing while it waits. Otherwise it could
-// deadlock with an application's RESTART or TRUNCATE checkpoint. Such a checkpoint holds the write lock and
-// waits for our read lock, which we can switch only after capturing the new frames.
+// blockWritersLocked acquires SQLite's write lock. The caller holds c.sem.
+//
+// It keeps capturing commits while it waits, to avoid a deadlock. An application's checkpoint may be holding
+// the write lock while waiting for our read lock. We can give up that read lock only after capturing the new
+// commits.
 func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
 	type result struct {
 		lock *sqlitedb.WriteLock

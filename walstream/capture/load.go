@@ -4,23 +4,21 @@ import "time"
 
 const (
 	largeCommit = 100 // commits count as large if they average at least this many pages
-	// loadFrames limits the length of the WAL, in frames, during a bulk load. SQLite normally runs a checkpoint
-	// inside each large commit, which is slow, so capture suppresses those checkpoints. Once the WAL reaches
-	// this length, capture allows them again.
+	// loadFrames limits the WAL during a bulk load. The application's checkpoints are suppressed for speed
+	// until the WAL has this many frames.
 	loadFrames = 4000
 	loadPause  = 50 * time.Millisecond // time without commits that ends a bulk load
 )
 
 // bulkLoad detects a run of consecutive large transactions.
 type bulkLoad struct {
-	// large counts how many shipped transactions in a row were large. A transaction is large if its commits
-	// average at least largeCommit pages.
+	// large counts consecutive shipments whose commits averaged at least largeCommit pages.
 	large     int
 	idleSince time.Time // when polls of the WAL began to find nothing new; zero if the last poll found work
 }
 
-// noteCapture updates the count of consecutive large transactions after a transaction is shipped. A small
-// transaction or a pause resets the count.
+// noteCapture records the size of one shipment of commits. Several large shipments in quick succession indicate
+// a bulk load.
 func (l *bulkLoad) noteCapture(commits, pages int) {
 	large := pages >= commits*largeCommit
 	if !large || l.paused() {
@@ -57,8 +55,8 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	// The application should be allowed to checkpoint again, but releasing the lock would block until our own
-	// checkpoint ends. Keep the lock for now. This function is called again when that checkpoint finishes.
+	// Releasing SQLite's checkpoint lock would block until our own checkpoint ends. Leave the release to a
+	// later call.
 	case c.ckpt.running():
 		return nil
 	}

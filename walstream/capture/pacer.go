@@ -18,19 +18,18 @@ const (
 	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// These constants limit how capture busy-waits for the application's automatic checkpoint. By default, SQLite
-// starts that checkpoint at 1,000 WAL frames and finishes within a few milliseconds. Capture waits for its end,
-// in order to let the WAL restart before the next commit.
+// A WAL can restart only between the end of a checkpoint and the next commit. The polling loop busy-waits to
+// catch that moment.
 //
-// longWAL is the number of frames from which capture waits, and longestCopy is the longest wait.
+// It does so once the WAL has longWAL frames, just below SQLite's automatic checkpoint at 1,000. Each wait
+// lasts at most longestCopy.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond
 )
 
-// These constants define when a database is under load. Capture remembers the last loadWindow polls that found
-// commits. If their average spacing is at most about loadGap, the database is under load. Capture then polls it
-// without inotify, because each notification slows the application's commit.
+// A database is under load if the last loadWindow batches of commits arrived about loadGap apart or faster.
+// Polling then replaces inotify, whose notifications slow down commits.
 const (
 	loadGap    = 1500 * time.Microsecond
 	loadWindow = 8
@@ -92,8 +91,8 @@ func (p *pacer) retryDelay(latest time.Duration) time.Duration {
 	return min(max(time.Since(p.lastActivity)/delayDivisor, minPollDelay), latest)
 }
 
-// arm re-enables inotify notifications for t's files, at most once per poll interval. It does nothing while
-// commits arrive in rapid succession, because capture then relies on polling alone.
+// arm requests an inotify notification for the next write to the database. It skips the request during heavy
+// write load, when polling is cheaper.
 func (p *pacer) arm(t *filewatch.Target, warn func(string, ...any)) {
 	now := time.Now()
 	if p.underLoad() || t.Armed() || now.Sub(p.lastArm) < p.interval {

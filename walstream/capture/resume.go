@@ -41,10 +41,11 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	})
 }
 
-// Rebase starts capturing when the WAL cannot show what has changed since the last captured commit, so that
-// Resume fails. It compares every page with its last captured checksum in Config.Table. It ships the differing
-// pages as one transaction (all pages if the table is empty) and returns their number. If nothing differs, it
-// ships nothing. Run may be called afterwards.
+// Rebase starts capturing after [Capture.Resume] has failed. It finds the changed pages by comparing every page
+// with its checksum in Config.Table.
+//
+// It ships those pages, if any, as one transaction and returns their number. [Capture.Run] may be called
+// afterwards.
 func (c *Capture) Rebase(ctx context.Context) (pages int, err error) {
 	defer func() {
 		if err != nil {
@@ -109,9 +110,8 @@ func (c *Capture) start(ctx context.Context, snapshot bool, begin beginFunc) (er
 	return nil
 }
 
-// findUnsealedLocked sets c.unsealed if the WAL has committed frames without checksums, which some SQLite
-// versions can write. A running Capture adds the missing checksums. Such frames can remain if no Capture was
-// running, or if its process died first.
+// findUnsealedLocked checks whether the existing WAL has committed frames without checksums, so that they can
+// be repaired later. Some SQLite versions write such frames.
 func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 	h, err := c.db.Header(ctx)
 	if err == nil {
@@ -122,9 +122,8 @@ func (c *Capture) findUnsealedLocked(ctx context.Context) error {
 
 type beginFunc func(sqlitefile.IndexHeader, *sqlitedb.Snapshot) error
 
-// holdLocked takes a read lock that keeps the WAL from restarting, and then runs the begin callback. The
-// callback receives the wal-index header as of when the lock was taken. If requested, it also receives a
-// snapshot of the same state.
+// holdLocked takes a read lock that keeps the WAL from restarting. It then passes the wal-index header to the
+// callback, with a matching database snapshot if requested. The caller holds c.sem.
 func (c *Capture) holdLocked(ctx context.Context, snapshot bool, begin beginFunc) (err error) {
 	h, s, err := c.acquireFirstReadLock(ctx, snapshot)
 	if s != nil {
@@ -206,17 +205,16 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 	}
 }
 
-// Uncaptured counts the commits that follow the given WAL location. It excludes lsnode's own commits that only
-// make the database read-only or writable. The table argument holds the page checksums at that location, or is
-// nil if they are unavailable.
+// Uncaptured returns the number of application commits in the WAL after the given location. The table holds the
+// page checksums at that location, and may be nil.
 //
-// The proven result reports whether the WAL is known to continue from that location. If not, all commits in the
-// WAL are counted, and the true number may be higher.
+// If the location cannot be found in the WAL, the boolean result is false. The count then covers the whole WAL,
+// and may be too low.
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
-		// A fully checkpointed WAL can restart despite our read transaction. Its frames are then overwritten
-		// while we count the commits in them. Retry if that happens.
+		// A fully checkpointed WAL can restart while we read it, which overwrites its frames. Retry if that
+		// happens.
 		if commits, proven, err = uncaptured(ctx, db, place, table); !errors.Is(err, errFrames) {
 			break
 		}
@@ -227,7 +225,7 @@ func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// readTries is how many times Uncaptured tries to read a WAL whose frames do not match its wal-index.
+// readTries limits the attempts to count the commits in a WAL, which may restart while it is being read.
 const readTries = 5
 
 func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
@@ -262,8 +260,8 @@ func uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	return commits, proven, err
 }
 
-// page1At returns the checksum that page 1 had at the given WAL frame. It returns 0 if a checkpoint may have
-// overwritten that version of the page.
+// page1At returns the checksum that page 1 had as of the given WAL frame, or 0 if that version of the page may
+// no longer exist.
 func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Checksum, error) {
 	last, err := db.Index().Lookup(1, frame)
 	if err != nil {
@@ -282,9 +280,10 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 	return pagesum.Page(1, page), nil
 }
 
-// countCommits counts the commits in the WAL that follow the given frame, up to h.MaxFrame. It excludes
-// lsnode's own commits that only set or clear the read-only flag in page 1. The last argument helps to
-// recognize them: it is the checksum of page 1 as of the given frame, or 0 if unknown.
+// countCommits counts the application's commits in the WAL after the given frame. It skips lsnode's own
+// commits, which only switch the database between read-only and writable.
+//
+// The last argument is the checksum of page 1 as of that frame, or 0 if unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {

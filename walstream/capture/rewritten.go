@@ -17,11 +17,11 @@ type Rewritten struct {
 	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. Pages that the caller
 	// has passed to [Capture.Ignore] are left out, so the list can be empty.
 	Pages []uint32
-	// Built is true if an application has built on the damage: it committed a change to a page that had been
-	// overwritten outside SQLite. That commit has not been shipped.
+	// Built is true if a page was overwritten outside SQLite and an application then committed a change to it.
+	// That commit has not been shipped.
 	Built bool
-	// Sum is the checksum of the database as last shipped, but with the listed pages replaced by their current
-	// content in the file. It is 0 if it was not computed.
+	// Sum is the checksum that the replicated database would have if it included the outside changes in
+	// [Rewritten.Pages]. It is 0 if it was not computed.
 	Sum walstream.Checksum
 }
 
@@ -40,12 +40,10 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below spot-checks the main database file for changes made outside SQLite. It returns the sampled pages that
-// do not match their checksums in table. The table must describe the database as of the commit that ends at the
-// given WAL frame.
+// Below returns pages of the database file that were changed outside SQLite. It checks only page 1 and about
+// sampleSize evenly spaced pages.
 //
-// The sample is page 1 and about sampleSize evenly spaced pages. Below skips a page if its newest version is
-// only in the WAL, or if a later commit has changed it.
+// The table must hold the page checksums as of the commit that ends at the given WAL frame.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -79,15 +77,14 @@ type comparison struct {
 	frame uint32
 }
 
-// sample compares page 1 and about sampleSize evenly spaced pages of the database file with their expected
-// checksums. It returns the pages that differ. buf must be one page long.
+// sample spot-checks page 1 and about sampleSize other pages of the database file. It returns those that do not
+// match their checksums in s.table. buf must be one page long.
 func (s comparison) sample(ctx context.Context, h sqlitefile.IndexHeader, sampleSize uint32, buf []byte) ([]uint32, error) {
 	return s.compare(ctx, h, 1, max(s.table.PageCount()/max(sampleSize, 1), 1), buf)
 }
 
-// compare compares the pages first, first+step, and so on, in the database file with their expected checksums.
-// It returns at most maxMismatches pages that differ. It skips pages that are not checkpointed yet or that an
-// uncaptured commit has changed.
+// compare checks evenly spaced pages of the database file against their checksums in s.table, and returns up to
+// maxMismatches pages that differ. It ignores differences that a commit in the WAL explains.
 func (s comparison) compare(ctx context.Context, h sqlitefile.IndexHeader, first, step uint32,
 	buf []byte) (mismatched []uint32, err error) {
 	count := s.table.PageCount()
@@ -130,9 +127,8 @@ func (s comparison) onlyInWAL(no uint32, h sqlitefile.IndexHeader) (bool, error)
 	return frame > copied, err
 }
 
-// changedByNewCommit reports whether an uncaptured commit can explain why the given page of the database file
-// differs from its expected checksum. A checkpoint of that commit may have overwritten the page or truncated it
-// away. The check relies on all uncaptured commits still being in the WAL.
+// changedByNewCommit reports whether a commit after WAL frame s.frame wrote the given page or truncated it
+// away. All those commits must still be in the WAL.
 func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, error) {
 	now, err := s.db.Header(ctx)
 	if err != nil {
@@ -144,12 +140,10 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore tells the Capture to tolerate pages that were changed outside SQLite, so that it can continue after a
-// [Rewritten] error. If it later finds a commit that modifies one of these pages, it fails with [ErrRewritten]
-// again.
+// Ignore lets capturing continue although the given pages were changed outside SQLite. A later commit to one of
+// those pages still causes [ErrRewritten], because the commit may be corrupt.
 //
-// Ignore is unreliable for page 1. An idle Capture checks that page separately, without consulting the ignored
-// pages.
+// A change to page 1 cannot be ignored: it is reported again when the database is idle.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -167,14 +161,14 @@ func (c *Capture) Ignored() []uint32 {
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite, or nil if there
-// is nothing to report. It leaves out the pages that were passed to [Capture.Ignore].
+// rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite, or nil if the
+// user of the Capture has chosen to tolerate them all.
 //
-// The caller passes true if it knows that an application has since committed a change to an overwritten page.
-// That is an error even for an ignored page.
+// A commit on top of an overwritten page is never tolerated. The last argument is true if such a commit is
+// already known.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	// The caller has found pages that were overwritten outside SQLite. During its search, an application may
-	// have committed a change to one of them, so check for such a commit now.
+	// An application may just have committed a change to one of the damaged pages. Check now, because such a
+	// commit may be corrupt and must not be shipped.
 	if !built {
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
@@ -192,21 +186,19 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// A commit that is based on an overwritten page must not be shipped. The next checkpoint replaces the
-	// overwritten page and so destroys the evidence. Store the Rewritten error, so that later checks keep
-	// returning it.
+	// A commit on top of a damaged page must not be shipped. Remember the error, because the next checkpoint
+	// erases the evidence.
 	if built {
 		c.tainted = found
 	}
 	return found
 }
 
-// commitOnBadPageLocked reports whether a new commit in the WAL has modified a page that was previously
-// overwritten outside SQLite. Such a commit may contain corrupt data.
+// commitOnBadPageLocked reports whether it finds a new commit that changed a page which had been overwritten
+// outside SQLite. Such a commit may be corrupt.
 //
-// Until a checkpoint copies the commit, the database file normally holds the previous version of each modified
-// page. The function checks that version against its expected checksum. It skips pages for which the file may
-// legitimately hold a different version.
+// It inspects the page's previous version in the database file, so it can miss a commit that is already
+// checkpointed.
 func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 	h, err := c.db.Header(ctx)
 	if err != nil {
@@ -227,12 +219,11 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			// The previous version of this page is in the WAL and not checkpointed yet. The application
-			// therefore read the page from the WAL, and damage to the database file cannot have affected it.
+			// The application read this page from the WAL, so any damage to the page in the database file is
+			// irrelevant.
 			continue
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
-			// A checkpoint that stops partway through the WAL skips any page that has a newer frame beyond that
-			// point. The database file may therefore hold an outdated version of this page, and a wrong
+			// A partial checkpoint can leave an outdated version of this page in the database file, so a wrong
 			// checksum would not prove damage.
 			continue
 		}

@@ -53,8 +53,8 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	// ErrReplaced.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			// ErrRewritten claims that the database file was changed outside SQLite. The check behind that
-			// claim relies on the WAL, which has turned out to be damaged. Report only the WAL damage.
+			// A damaged WAL can make an intact database file look overwritten. Drop that misleading error; the
+			// next statement reports the WAL damage instead.
 			err = nil
 		}
 		err = errors.Join(damaged, err)
@@ -100,8 +100,8 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 			return 0, err
 		}
 		p.notePoll(int(c.Position().TXID - before))
-		// Arm the inotify watches after the poll, so as not to delay capturing the commit. nextPollDelay rechecks
-		// the wal-index for changes made in between.
+		// Enabling inotify takes time, so do it after the poll. A commit that arrives between the two steps is
+		// noticed by nextPollDelay.
 		p.arm(t, c.log.Warn)
 		if err := c.checkPath(t, p); err != nil {
 			return 0, err
@@ -176,9 +176,8 @@ func (c *Capture) pollOnce(ctx context.Context, t *filewatch.Target) (pollResult
 	return l, nil
 }
 
-// releaseIdleResources frees the buffers and a file descriptor that an idle database does not need. It frees
-// them only once all commits have been shipped and checkpointed. If only the checkpoint is missing, it may
-// start one and leave the freeing to a later call.
+// releaseIdleResources frees the buffers and a file descriptor of an idle database. It frees nothing until all
+// commits are shipped and checkpointed, and may start a checkpoint to get there.
 func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -211,8 +210,8 @@ func (c *Capture) releaseIdleResources(ctx context.Context, t *filewatch.Target)
 	return err
 }
 
-// pollLocked ships new commits, and switches to a different WAL read lock if that suits the state of the WAL
-// better. If neither is needed, it only checks the database file for writes that bypassed SQLite.
+// pollLocked ships new commits, and lets the WAL restart once it is fully checkpointed. If there is nothing to
+// do, it checks for writes that bypassed SQLite.
 func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	h, ok := c.db.Index().Header()
 	copied := c.db.Index().Backfill()
@@ -226,13 +225,10 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied helps a long WAL to restart. A commit can restart the WAL only if a checkpoint has copied every
-// frame and the Capture has then switched to WAL read lock 0. A commit that arrives before the switch is
-// appended to the WAL, and another checkpoint is needed. To switch as early as possible, awaitCopied busy-waits
-// for a running checkpoint to finish.
+// awaitCopied busy-waits briefly for a running checkpoint of a long WAL to finish, and then lets the WAL
+// restart.
 //
-// It gives up after longestCopy. It does not wait if the machine has only one CPU, or if another Capture with
-// the same Watcher is busy-waiting.
+// Speed matters: if another commit arrives first, the WAL cannot restart until the next checkpoint.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
 	if l.header.MaxFrame < longWAL || l.copied == l.header.MaxFrame || l.header == c.awaited || runtime.NumCPU() == 1 {
 		return nil
@@ -245,8 +241,8 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	// A checkpoint may take minutes, so busy-wait for it only once. The saved wal-index header makes later
-	// calls return early until the WAL changes.
+	// A checkpoint may take minutes. Remember the WAL's current state, so that later calls do not busy-wait for
+	// the same checkpoint again.
 	c.awaited = l.header
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
@@ -345,17 +341,17 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running, by testing SQLite's checkpoint lock. A caller that does not
-// need the answer passes false, which skips the system call and returns false.
+// copying reports whether a checkpoint is running. Passing false skips the check and returns false, to save a
+// system call.
 //
-// The result is also false while the Capture has reserved that lock to keep applications from checkpointing.
-// Only the Capture's own checkpoints can run then, and they trigger a poll of the WAL when they finish.
+// It also returns false while this Capture is suppressing the application's checkpoints. Our own checkpoints
+// announce their end, so they need no check.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// lockHeld reports whether the given wal-index lock is held through another descriptor. If the second argument
-// is false, it skips the system call and returns false.
+// lockHeld reports whether someone else holds the given wal-index lock. A caller that does not need the answer
+// passes false to save a system call, and gets false.
 func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil
@@ -383,8 +379,8 @@ func (c *Capture) checkPath(t *filewatch.Target, p *pacer) error {
 	return c.checkWAL()
 }
 
-// checkWAL returns an error that wraps [ErrReplaced] if the WAL and the wal-index disagree, or if
-// [sqlitefile.RevokeIndex] has disabled the wal-index.
+// checkWAL checks that the WAL and its wal-index are consistent and usable. If not, the database must be
+// reopened, which the error signals by wrapping [ErrReplaced].
 func (c *Capture) checkWAL() error {
 	err := sqlitefile.CheckWAL(c.db.Wal(), c.db.Index())
 	if errors.Is(err, sqlitefile.ErrWALDiffers) || errors.Is(err, sqlitefile.ErrRevoked) {
@@ -393,11 +389,11 @@ func (c *Capture) checkWAL() error {
 	return err
 }
 
-// checkFileLocked checks the file of an idle database for writes that bypassed SQLite. It also reads page 1,
-// verifies its checksum, and returns ErrFenced if the database header says read-only.
+// checkFileLocked checks an idle database for interference by other programs: a write that bypassed SQLite, or
+// a switch to read-only.
 //
-// It does nothing unless the WAL is fully checkpointed and the Capture holds WAL read lock 0. That lock keeps
-// checkpoints from changing the file.
+// It skips the check unless the WAL is fully checkpointed and further checkpoints are blocked, because they
+// also change the file.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil
