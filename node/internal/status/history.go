@@ -39,8 +39,8 @@ func Failover(f state.Failover) api.Failover {
 	step(f.Promoted, "promoted", f.Name+" was promoted")
 	step(f.Opened, "opened", "databases became writable")
 	step(f.Wrote, "wrote", "first commit")
-	// The steps above are not always in chronological order. With several databases, one can get its first
-	// commit ("wrote") before all of them are writable ("opened").
+	// Sort the failover's steps by time, because their order varies. For example, one database can get its
+	// first commit before all databases are writable.
 	slices.SortStableFunc(out.Timeline, func(a, b api.Step) int { return a.At.Compare(b.At) })
 	for _, c := range f.Candidates {
 		candidate := api.Candidate{Node: c.Name, Positions: map[string]string{}, More: c.More}

@@ -99,8 +99,8 @@ type Overviews struct {
 
 	mu         sync.Mutex
 	restorable []api.Restorable // guarded by mu
-	// wanted wakes the background goroutine that refreshes the cached time ranges that the archive can restore.
-	// Each request for the cluster overview signals it.
+	// The wanted channel triggers a background refresh of the archive's restorable time ranges. Each request
+	// for the cluster overview signals it.
 	wanted chan struct{}
 }
 

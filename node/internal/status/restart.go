@@ -16,16 +16,14 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// next returns the events to emit when the node takes v, a new snapshot of the cluster's state. Normally these
-// describe the differences from the previous snapshot, which is nil right after the node starts.
+// The next method returns the events to emit for a new snapshot of the cluster's state, usually by comparing it
+// with the previous snapshot.
 //
-// After a start, Raft rebuilds the cluster's state by replaying its log. Those changes are old, so they produce
-// no events. Changes that the node observes itself, such as a member becoming unreachable, do produce events
-// during the replay.
+// At startup, Raft replays old changes from its log. These produce no events, but local observations, such as
+// an unreachable member, do.
 //
-// When the replay ends, next emits an event for each change of primary that the node missed while it was down.
-// The last argument is the epoch of the last primary that the node announced before it stopped. If the cluster
-// does not remember that epoch, next announces only the current primary.
+// After the replay, the method reports each change of primary since the given epoch. If that epoch is not in
+// the cluster's history, it reports just the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -43,9 +41,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState builds a baseline for detecting only the changes that this node observes itself, and not those
-// from the Raft log. It copies the cluster snapshot v, but takes the archive state, guard state and member
-// liveness from the previous snapshot.
+// withLocalState returns a copy of the snapshot v in which locally observed fields, such as member liveness,
+// have their previous values. Comparing v with that copy reveals only local observations, not changes from the
+// Raft log.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

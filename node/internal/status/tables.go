@@ -28,14 +28,14 @@ type tableMap struct {
 	done  chan struct{} // closed when the goroutine that builds this map has finished
 	names *rows.Names   // the page-to-table map; nil if building it failed
 	at    walstream.Position
-	// since is the database's position when lsnode finished working out which table each page belongs to. That
-	// mapping may be wrong for earlier commits, so their events say that any table may have changed.
+	// The since field is the database's position when this map was completed. The map may be wrong for earlier
+	// commits.
 	since walstream.Position
 	began time.Time
 	took  time.Duration
 
-	// unknownPage is set when a commit has written a page that cannot be attributed to a table. It is cleared
-	// once later commits are attributed successfully.
+	// unknownPage is set when a written page is missing from this map, and cleared by the next successful
+	// lookup.
 	unknownPage bool
 }
 
@@ -43,14 +43,14 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor limits how often the page-to-table map is rebuilt after a failed build, or after a page was
-// missing from the map. At least rebuildFactor times the last build's duration must pass between the starts
-// of two builds.
+// rebuildFactor throttles retries of the scan that finds which table owns each page. The interval between
+// attempts must be at least this multiple of the last scan's duration.
 const rebuildFactor = 10
 
-// startBuild starts building a database's page-to-table map in the background. If the known argument is nil, it
-// builds a new map quickly, from the schema and the interior b-tree pages. Otherwise it reads all pages of the
-// database to fill the gaps in that existing map.
+// startBuild starts a background scan that maps a database's pages to their tables.
+//
+// Without an existing map, the scan is quick but misses most overflow pages. Given an existing map, it reads
+// the whole database to complete that map.
 func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &tableMap{done: make(chan struct{}), began: time.Now()}
 	t.byDatabase[d] = l
@@ -74,9 +74,10 @@ func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, kno
 	})
 }
 
-// readNames builds the map from a database's pages to its tables. If names is nil, it returns a new map, for
-// which it reads only the schema and the interior b-tree pages. Otherwise it reads all pages to fill the gaps
-// in names, and returns names.
+// readNames maps a database's pages to their tables.
+//
+// Given nil, it quickly builds a new map that lacks most overflow pages. Given an existing map, it completes
+// that map by reading the whole database.
 func readNames(ctx context.Context, d *database.Database, names *rows.Names) (_ *rows.Names, err error) {
 	p, err := openPages(ctx, d, names != nil)
 	if err != nil {
@@ -110,9 +111,8 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		// A commit wrote a page whose table is unknown. That can be temporary: the database may already contain
-		// newer commits than those being examined, and the next lookup will include them. Rebuilding the
-		// page-to-table map is expensive, so do not rebuild it on the first miss.
+		// The table of a written page is unknown. A newer commit may have moved the page, and processing that
+		// commit can resolve this. Rescanning the database is expensive, so tolerate the first miss.
 		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:

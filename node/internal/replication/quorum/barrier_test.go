@@ -135,8 +135,9 @@ func TestBarrierFollowsConfiguration(t *testing.T) {
 	}
 }
 
-// Commits that pile up while a voter is not ready are all sent to it in one request. This batching matters when
-// the voter is the archive, because an object store may accept only one write per second.
+// Commits that accumulate while the primary waits to contact a voter are covered by a single request.
+//
+// Batching matters because an object store can act as a voter, and may accept only one write per second.
 func TestBarrierAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fakeVoters{ids: []string{"n1", "n2"}}
@@ -247,9 +248,10 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// A voter can acknowledge several successive commits in response to one request, which saves round trips. Each
-// request says how many extra acknowledgements the voter may send. Under steady demand, that allowance doubles
-// from one request to the next. When the demand stops, so do the requests.
+// The primary lets a voter acknowledge several commits in response to one request, which saves round trips.
+//
+// While commits keep coming, each request allows twice as many extra acknowledgements as the last. When commits
+// stop, so do the requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -277,9 +279,8 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		// Play the voter. Iteration 0 acknowledges the commit that the request asked about, and is skipped if
-		// there is none. Each later iteration acknowledges one new commit, until the request's allowance is
-		// used up.
+		// Act as the voter. Acknowledge the commit named in the request, if any. Then acknowledge as many new
+		// commits as the request permits.
 		first := 1
 		if len(c.positions) > 0 {
 			first = 0
@@ -305,9 +306,10 @@ func TestBarrierStreamsAcks(t *testing.T) {
 	}
 }
 
-// The primary asks only as many voters to acknowledge a commit as a quorum needs. If one is slow, the primary
-// asks another and prefers it from then on. The slow voter is asked again when a caller checks whether it has
-// caught up.
+// The primary asks only as many voters to acknowledge a commit as a quorum needs. If a voter is slow, the
+// primary switches to another.
+//
+// The test also verifies that the slow voter can catch up later.
 func TestBarrierChoosesVoters(t *testing.T) { synctest.Test(t, testBarrierChoosesVoters) }
 
 func testBarrierChoosesVoters(t *testing.T) {
@@ -372,8 +374,8 @@ func testBarrierChoosesVoters(t *testing.T) {
 	}
 }
 
-// An unregistered database does not make a node count as lagging in [Barrier.Holds]. This matters because a
-// lagging node cannot become a voter. The database counts again once it is registered again.
+// A database that is removed from replication does not make a node count as lagging, until the database is
+// added again. This matters because a lagging node cannot become a voter.
 func TestBarrierLeavesUnregistered(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
 	b := NewBarrier(7, "n1", v.list, v.request)

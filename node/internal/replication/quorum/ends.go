@@ -40,9 +40,10 @@ type Ends struct {
 	moves uint64
 }
 
-// EndsOf returns a getter for the last position that each registered database has on disk in the given log.
-// Because there may be thousands of databases, the getter caches its result. It returns the same pointer until
-// the log or the cluster state changes.
+// EndsOf returns a function that reports where each replicated database's log ends on disk.
+//
+// There may be thousands of databases, so the function returns the same cached pointer until the log or the
+// cluster state changes.
 func EndsOf(log *txlog.Log, current func() *state.State) func() *Ends {
 	var last atomic.Pointer[Ends]
 	return func() *Ends {

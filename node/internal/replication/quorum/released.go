@@ -12,11 +12,10 @@ import (
 const (
 	methodTip      = "node.tip"      // the primary's heartbeat to a follower
 	methodStanding = "node.standing" // asks which logs and database files a node has
-	// methodDurable asks a voter to acknowledge positions to the primary of an epoch. The response is a plain
-	// map of positions.
+	// methodDurable is the RPC with which a primary asks a voter to confirm that commits are on disk.
 	methodDurable = "node.durable"
-	// methodReach is the RPC that asks a node to respond once it has the given positions on disk. A switchover
-	// uses it to wait for the next primary to catch up. The request carries no epoch.
+	// methodReach is the RPC that waits until a node has the given positions on disk. A switchover uses it to
+	// let the future primary catch up.
 	methodReach = "node.reach"
 )
 

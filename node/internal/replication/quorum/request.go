@@ -14,9 +14,10 @@ const Method = "node.positions"
 
 // Request asks a node up to which position it has each database's log on disk.
 type Request struct {
-	// Epoch is the sender's epoch if the sender is a primary that will count the response as an acknowledgement
-	// of its commits. Otherwise it is 0. A node that has promised to support a candidate in a higher epoch
-	// rejects a request with a nonzero Epoch.
+	// Epoch is the sender's epoch if the sender is a primary that is collecting acknowledgements for its
+	// commits. Otherwise it is 0.
+	//
+	// It lets the receiver reject an outdated primary once the election of a successor has begun.
 	Epoch uint64 `json:"epoch"`
 	// Await asks the node not to respond until it has these positions on disk. It is keyed by database, and the
 	// response covers only these databases.
@@ -30,9 +31,10 @@ type Request struct {
 	*Heartbeat
 }
 
-// Heartbeat tells a follower where the primary's logs end. Digest, a hash of all positions, is always set. The
-// full Positions map is sent only if the follower may be behind, or if the live stream of commits is not being
-// delivered.
+// Heartbeat tells a follower where the primary's logs end, so that the follower can detect missing commits.
+//
+// It usually carries just a hash of the primary's positions. The positions themselves are added if the follower
+// may be behind or commits are not being delivered.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
@@ -50,8 +52,8 @@ type Heartbeat struct {
 // Response is a node's answer to a [Request]. It normally reports how much of each database's transaction log
 // the node has on disk.
 type Response struct {
-	// Equal is set if the node is at the same position as the primary in every database. The node can tell from
-	// a hash of those positions in the primary's heartbeat. Positions is then empty.
+	// Equal replaces the list of positions in a response to a heartbeat. It means that the node's positions all
+	// match the primary's.
 	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Clock is the node's time in Unix milliseconds. It is set only in response to a heartbeat.
@@ -63,13 +65,16 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files lists the databases whose file on this node contains rows but is not replicated yet.
+	// Files names the databases for which this node has existing rows in a file that is not replicated yet. A
+	// primary that lacks such a database can hand over to this node.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// Used lists the databases that were removed from replication and have a writable file on this node.
-	// Applications may have changed those files since the removal. Earlier versions omit the field.
+	// Used names the databases that are no longer replicated but have a writable file on this node.
+	// Applications may have changed such a file, so resuming replication from another node could lose data.
+	//
+	// Earlier versions omit the field.
 	Used []string `json:"used,omitempty"`
 }
 
@@ -85,9 +90,11 @@ type Caller interface {
 	CallParts(ctx context.Context, node, method string, in any, part func(body []byte), out any) error
 }
 
-// Query sends q to a node and returns its response. It falls back to the RPCs of earlier releases if necessary.
-// A request can ask for a stream of responses; Query then passes them to the callback as they arrive. The
-// callback must not block.
+// Query asks a node which commits or databases it has. It falls back to the RPCs of earlier releases if
+// necessary.
+//
+// If the node streams several responses, the callback receives them as they arrive. The callback must not
+// block.
 func Query(ctx context.Context, c Caller, node string, q Request, each func(Response)) (Response, error) {
 	resp, err := call(ctx, c, node, Method, q, each, func(a Response) Response { return a })
 	if rpc.Code(err) == rpc.CodeUnknownMethod {

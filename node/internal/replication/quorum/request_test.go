@@ -87,8 +87,8 @@ func TestAnswers(t *testing.T) {
 	}
 }
 
-// released lists a JSON request and response for each RPC of earlier releases, with the equivalent Request and
-// Response.
+// The released table holds sample JSON messages in the format of earlier releases. Each sample is paired with
+// the Go values that represent it today.
 var released = []struct {
 	method, request, answer string
 	q                       Request

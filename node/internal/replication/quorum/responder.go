@@ -16,15 +16,17 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat is called as soon as a heartbeat arrives. If the sender is this node's current primary and
-	// the epoch matches, it returns a function; otherwise it returns nil. The Responder flushes the log and
-	// then passes this node's positions to that function, which checks whether the node is behind the primary.
+	// OnHeartbeat is called when a heartbeat arrives. It returns nil unless this node follows the sender in the
+	// heartbeat's epoch.
+	//
+	// The returned function checks whether this node is behind the primary. The Responder calls it after
+	// flushing the log.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }
 
-// streamTimeout limits how long a node keeps one request open to acknowledge newer commits as they arrive. It
-// counts from the node's first response.
+// streamTimeout limits how long a node streams acknowledgements of new commits in response to one request from
+// the primary. The time starts at the first acknowledgement.
 const streamTimeout = time.Second
 
 // Handle registers the RPC methods with server, including those that earlier releases call.
@@ -67,11 +69,10 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 	}), nil
 }
 
-// firstResponse builds the initial response to q. Normally it waits until this node has the requested commits,
-// flushes the log, and reports the positions that are on disk.
+// firstResponse builds the response to another node's request, or the first of several if the request asks for
+// a stream.
 //
-// Two requests are answered immediately instead. A request for the list of this node's files gets that list. A
-// heartbeat from a primary that this node does not follow gets an empty response.
+// Before it reports log positions, it waits for any requested commits and flushes the log to disk.
 func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (Response, error) {
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
@@ -104,12 +105,11 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 	return resp, err
 }
 
-// acknowledge builds a response that lists this node's durable positions in the named databases. A response to
-// a heartbeat covers all databases. The caller has already synced the log.
+// acknowledge builds a response that reports which commits this node has on disk. The caller has already synced
+// the log.
 //
-// During an election, a node promises a candidate to stop acknowledging commits to the old primary. If q comes
-// from such a primary, acknowledge fails. It holds [dbfile.Gate] while it reads the positions, so that the node
-// cannot make that promise in the meantime.
+// During an election, a node promises to stop acknowledging commits to the old primary. This method enforces
+// that promise, and blocks new promises while it reads the log positions.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

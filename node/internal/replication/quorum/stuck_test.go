@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// One broken database does not stall the others when the archive acts as a voter. The archive keeps failing to
-// store that database's commits. However long this lasts, waiting for another database's commit takes little
-// more than maxArchiveBackoff.
+// One broken database does not stall the others.
+//
+// The test simulates a voter that keeps failing to store one database's commits. Commits to a second database
+// must still be acknowledged promptly.
 func TestOneStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())

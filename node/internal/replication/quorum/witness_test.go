@@ -11,8 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A witness is never asked to acknowledge data, but it counts toward the size of the quorum. If the quorum
-// cannot be reached, Wait returns the reason.
+// A witness stores no data, so it is never asked to acknowledge a commit.
+//
+// With two data nodes and a witness, a commit therefore needs both data nodes. If one is down, waiting for the
+// commit fails with the reason.
 func TestBarrierBesideWitness(t *testing.T) {
 	copies := []string{"n1", "n2"}
 	for _, away := range []bool{false, true} {

@@ -72,9 +72,10 @@ func (r *Roles) Current() cluster.Role {
 	return role
 }
 
-// Reported returns the role to show to users and load balancers. A primary is reported as a candidate until
-// its databases are writable. An application must not connect earlier, because a SQLite connection that opens
-// a fenced file stays read-only.
+// Reported returns the role that users and load balancers see.
+//
+// A new primary appears as a candidate until its databases are writable. If an application connected earlier,
+// its SQLite connection would stay read-only.
 func (r *Roles) Reported() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness
@@ -120,9 +121,10 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened reports whether this node is primary and has finished making its databases writable. It does not wait
-// for files that lsnode refuses to replicate. Once true, the result stays true for the term, even if a database
-// is added.
+// Opened reports whether this node is primary and has finished making its databases writable. Files that lsnode
+// refuses to replicate do not count.
+//
+// Once true, the result stays true for the term, even if a database is added.
 func (r *Roles) Opened() bool {
 	t := r.session.Load()
 	if t == nil {

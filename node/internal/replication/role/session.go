@@ -36,8 +36,8 @@ type FirstWrite struct {
 // NewFirstWrite returns a FirstWrite for a new term.
 func NewFirstWrite() *FirstWrite { return &FirstWrite{Captured: make(chan struct{})} }
 
-// Record notes that the first commit of this term as primary has just been captured. It saves the current time
-// and wakes the goroutines that are waiting for that commit. Later calls do nothing.
+// Record signals that the primary has seen the first application commit of its term, and saves the time. Later
+// calls do nothing.
 func (f *FirstWrite) Record() {
 	if f.done.Load() || !f.done.CompareAndSwap(false, true) {
 		return

@@ -85,8 +85,7 @@ func (v *Verifier) Audit(ctx context.Context) error {
 				v.Shared.Logger.Debug("audit", "database", d.Name, "error", err)
 			}
 		}
-		// Checking all databases can finish early, because very small ones are read without throttling. Wait
-		// for the rest of the audit interval.
+		// Start at most one pass over the databases per audit interval, even if this pass finished early.
 		wait := max(minAuditPause, v.Config.AuditInterval-time.Since(began))
 		backoff.Sleep(ctx, min(wait, v.Config.AuditInterval+minAuditPause))
 	}

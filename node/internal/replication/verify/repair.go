@@ -31,10 +31,10 @@ type pagesResponse struct {
 var errSole = errors.New("no other node can take over as primary and repair this node's file; " +
 	"run lsnode rollback to restore the database from the archive")
 
-// repair starts the repair of damaged pages. A file can be repaired only while no application writes to it. A
-// primary therefore just hands its role to another node, if there is one, and is repaired later as a follower.
-// On a follower, repair passes the request to the goroutine that replicates the database. It may return before
-// a slow repair has finished.
+// repair starts to repair a database's damaged pages, and may return before the work is done.
+//
+// A file cannot be repaired while applications write to it. A primary therefore just tries to hand over its
+// role, and is repaired later as a follower.
 func (v *Verifier) repair(ctx context.Context, d *database.Database, found *dbfile.Report) error {
 	if r := v.Roles.Session(); r != nil {
 		if r.Sole() {

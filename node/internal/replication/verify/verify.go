@@ -36,7 +36,8 @@ type Verifier struct {
 	checks map[checkKey]*deepCheck
 }
 
-// checkKey identifies a deep check by its database and the run ID of the verification that requested it.
+// checkKey identifies a scan of a database for damaged pages. Each verification has a unique run ID, so
+// concurrent verifications get separate scans.
 type checkKey struct{ database, run string }
 
 // New returns a Verifier for this node.
@@ -61,7 +62,7 @@ const (
 	requestTimeout = 5 * time.Second
 	// deepCheckTimeout limits the duration of a check that reads every page of a database from disk.
 	deepCheckTimeout = time.Hour
-	// resultRetention is how long the result of such a check stays available to the caller that polls for it.
+	// resultRetention is how long the result of a finished scan for damaged pages stays available for polling.
 	resultRetention = time.Minute
 )
 
@@ -77,13 +78,14 @@ type verifyRequest struct {
 // verifyResponse is one node's state of a database.
 type verifyResponse struct {
 	Done bool `json:"done"`
-	// Position shows whether the node has the commit that the primary asked it to verify. It is the last
-	// position in the node's transaction log at or before that commit. If the log starts after that commit,
-	// Position repeats the primary's position.
+	// Position is the last position in the node's log at or before the commit being verified. The primary
+	// compares it with its own.
+	//
+	// A log that starts after that commit is no sign of damage, so the node then reports the expected position.
 	Position string `json:"position"`
 	// Sums is the combined checksum of all pages of the node's replica.
 	Sums string `json:"sums"`
-	// At is the position of the node's replica when the whole-database checksum in Sums was computed.
+	// At is the position of the replica when the node computed its checksum for this response.
 	At       string            `json:"at"`
 	Pages    uint32            `json:"pages"` // number of pages read from disk
 	Damaged  int               `json:"damaged"`
@@ -238,9 +240,10 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	}
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
-		// This node's transaction log starts after the position that the primary asked about, as can happen
-		// after a repair. A short log is no sign of damage, so respond with the primary's own position. The
-		// primary still verifies the replica's current checksum.
+		// This node's log starts after the commit being verified, as can happen after a repair. That is no sign
+		// of damage, so report the expected position to avoid a false mismatch.
+		//
+		// The primary still verifies the replica's checksum.
 		at = goal
 	}
 	resp.Position = at.String()

@@ -7,7 +7,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// Two verifications of one database that poll in turn each keep their own scan.
+// Concurrent verifications of one database get separate scans for damaged pages. Polling again returns the same
+// scan instead of starting another.
 func TestConcurrentDeepChecks(t *testing.T) {
 	v := New(nil, nil)
 	defer v.Close()

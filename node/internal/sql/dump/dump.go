@@ -1,7 +1,9 @@
 // Package dump writes an SQLite database as SQL text, which the sqlite3 shell loads into an empty database.
 //
-// The format follows the shell's .dump command, so that shells which recognize a dump lift their defensive mode
-// for it. It differs in three ways:
+// The format follows the shell's .dump command. This matters because some versions of the shell turn off
+// SQLite's defensive mode when they recognize their input as a dump.
+//
+// The output differs from .dump in three ways:
 //   - It preserves rowids wherever an INSERT can name them. Full-text indexes with external content depend on
 //     them.
 //   - It preserves user_version and application_id.

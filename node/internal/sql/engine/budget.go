@@ -40,8 +40,8 @@ func (r *reservation) add(n int) bool {
 	return true
 }
 
-// await adds n bytes to the response and reports whether it succeeded. If the budget is used up, await waits
-// for other responses to release memory, until ctx is canceled or timeout has passed.
+// await reserves n more bytes of memory for an SQL response, waiting if too much is in use. It returns false on
+// timeout or cancellation.
 func (r *reservation) await(ctx context.Context, n int, timeout time.Duration) bool {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
@@ -61,8 +61,8 @@ func (r *reservation) await(ctx context.Context, n int, timeout time.Duration) b
 	}
 }
 
-// reserve tries to take at least n bytes from the budget, and returns nil on success. Otherwise it returns a
-// channel that is closed when another response releases its bytes.
+// reserve tries to claim n bytes, rounded up to a minimum size, from the memory that SQL responses share. It
+// returns nil on success, or else a channel that signals when to retry.
 func (r *reservation) reserve(n int) <-chan struct{} {
 	n = max(n, freeResponse)
 	b := r.budget

@@ -108,10 +108,10 @@ func (c *conn) writing() bool { return c.c.writing != 0 }
 // the node). The connection then stays read-only, even after the fence is removed.
 func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c) != 0 }
 
-// takeCommits returns the number of commits since the last call. The node waits for durability only if a
-// commit is reported, so none may be missed. SQLite's WAL hook counts most commits. The hook is not called
-// for a file that is not in WAL mode, such as one that has just replaced the database, so that case is
-// detected separately.
+// takeCommits returns the number of commits since the last call. It also detects commits outside WAL mode,
+// which SQLite's WAL hook misses.
+//
+// A missed commit would be acknowledged to the client before it is durable.
 func (c *conn) takeCommits() int {
 	n, committing := int(c.c.commits), c.c.committing != 0
 	c.c.commits, c.c.committing = 0, 0
@@ -143,9 +143,10 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// ownChanges makes the SQL function changes() return SQLite's own count again. Clients share pooled
-// connections, so changes() at first returns a count saved from the client's previous request. Call ownChanges
-// after an INSERT, UPDATE or DELETE, even if no row changed.
+// ownChanges makes the SQL function changes() return this connection's real count, instead of a count restored
+// from the client's previous request.
+//
+// Call it after an INSERT, UPDATE or DELETE, even if no row changed.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
 // restore loads a client's session (counters and pragma settings) into the connection, replacing the previous
@@ -157,8 +158,8 @@ func (c *conn) restore(s session) error {
 		return nil
 	}
 	_, deferred := s.settings[deferForeignKeys]
-	// SQLite resets defer_foreign_keys whenever a transaction ends. Refreshing the cached schema runs a short
-	// transaction, so refresh it now, before the pragma is set.
+	// Refresh the cached schema before setting defer_foreign_keys. A later refresh would run a transaction, and
+	// SQLite resets that pragma whenever a transaction ends.
 	if deferred {
 		c.checkSchema()
 	}
@@ -230,9 +231,9 @@ func (c *conn) unlimit() (expired bool) {
 	return c.c.expired != 0
 }
 
-// watch interrupts the connection's running statement when ctx is canceled. Only statements with a time limit
-// can be interrupted. After stop has returned, ctx no longer affects the connection, which may then be closed
-// or given to another client.
+// watch makes the cancellation of ctx interrupt statements that run under a time limit.
+//
+// After stop returns, the connection can safely be closed or given to another client.
 func (c *conn) watch(ctx context.Context) (stop func()) {
 	canceled, done := (*int32)(unsafe.Pointer(&c.c.canceled)), make(chan struct{})
 	unwatch := context.AfterFunc(ctx, func() {

@@ -10,17 +10,15 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// Cursor is the destination of a response that is sent while it is produced: a database dump, or the rows of a
-// cursor request.
+// Cursor provides the output for a streamed response, such as a database dump or the rows of a query.
 type Cursor interface {
-	// Stream is called at most once, and returns the destination of the whole response. A Write may block until
-	// the client reads.
+	// Stream returns a writer for the response body. Writes may block until the client reads. The server calls
+	// Stream at most once per request.
 	Stream() io.Writer
 }
 
-// flushSize is how many bytes of rows a streamed response buffers before it sends them. Each response may use
-// freeResponse bytes without drawing on the server's shared memory budget. Flushing earlier usually keeps a
-// stream of small rows within that allowance.
+// flushSize is how many bytes of rows a streamed response buffers before sending them. It is low enough that a
+// stream of small rows rarely needs to reserve memory.
 const flushSize = freeResponse * 3 / 4
 
 // cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
@@ -78,11 +76,10 @@ func (c *cursor) flush() error {
 // errStalled aborts a statement or a dump whose time ran out while the client was not reading the response.
 var errStalled = &sqliteError{code: codeInterrupt, message: "interrupted while waiting for the client to read"}
 
-// flushRows sends the buffered rows of a streamed response once they reach flushSize.
+// flushRows sends the buffered rows to the client once they reach flushSize.
 //
-// A client that stops reading could block writers or keep the WAL from being reset. If the send is still
-// blocked at the deadline, flushRows therefore ends the statement and rolls back any open transaction. It then
-// returns errStalled when the send ends.
+// A client that stops reading must not hold database locks forever. If the deadline passes during the send, a
+// timer ends the statement and any open transaction. The eventual result is then errStalled.
 func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	if !r.cursor.streaming() || r.cursor.buffer.Len() < flushSize {
 		return nil
@@ -106,15 +103,17 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 	return err
 }
 
-// canStream reports whether the rows of p can be sent as they are produced, which requires a single batch of
-// read-only queries. A streamed response starts with a token that encodes the client's session state (the
-// baton). The batch runs after that token is written, so it must not change the session state.
+// canStream reports whether a request's rows can be sent as they are produced.
+//
+// Only a batch of read-only queries qualifies. A streamed response sends the client's session state first, so
+// the statements must not change that state.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	// Do not stream if the client has kept a connection outside a transaction. That connection may be writable,
-	// so an SQL function in a query could commit a change. A streamed response has no way to report a commit.
+	// This session has its own SQLite connection, which may be writable. With no transaction open, even a query
+	// could commit a change through an SQL function. Do not stream, because a streamed response cannot report a
+	// commit.
 	if r.conn != nil && !r.inTransaction() {
 		return false
 	}
@@ -135,9 +134,10 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 	return true
 }
 
-// streamCursor writes the response to a cursor request as its rows are produced, with no size limit. It then
-// hands the client's session state back to the server. It returns errBusy if maxCursors cursors are already
-// streaming.
+// streamCursor runs a batch of queries and sends their rows to the client as they are produced, with no size
+// limit. It returns errBusy if too many queries are already streaming.
+//
+// In either case, it releases the client's session for the next request.
 func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	s := r.server
 	if !r.trySlot(s.cursors) {

@@ -89,8 +89,8 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-// A cursor response has the same format whether it is streamed or buffered. A batch is buffered if it
-// writes or cannot be prepared.
+// Results on the cursor endpoint have the same format whether the server streams or buffers them. The server
+// buffers them if a statement writes or fails to compile.
 func TestCursor(t *testing.T) {
 	c := newClient(t)
 	c.baton = "" // Start a new session, in which last_insert_rowid() is 0.

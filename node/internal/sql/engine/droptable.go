@@ -37,9 +37,8 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone executes the DROP TABLE statement s by calling run. With foreign keys enforced, a drop can change
-// other tables, for example through ON DELETE CASCADE. dropAlone returns an error unless it can rule out such
-// changes.
+// dropAlone runs a DROP TABLE statement and protects against accidental data loss in other tables, as through
+// ON DELETE CASCADE. If other tables may have changed, it returns an error, and the caller must roll back.
 func dropAlone(s *stmt, run func() error) error {
 	c := s.c
 	before := c.total()
@@ -52,8 +51,8 @@ func dropAlone(s *stmt, run func() error) error {
 	if changed == c.changes() {
 		return nil
 	}
-	// Foreign key actions changed some rows. That is harmless if the table refers to itself and those rows were
-	// its own. To find out, undo the drop and compare the table's row count with the number of changes.
+	// Foreign key actions changed some rows, but perhaps only in the dropped table itself. Undo the drop and
+	// count the table's rows. If there were no more changes than rows, the drop is harmless.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
@@ -62,9 +61,9 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	alone := changed <= rows
-	// The drop may have made more changes than the table has rows, and yet have touched no other table. In a
-	// table that refers to itself, ON DELETE SET NULL can update a row that is then deleted, which counts
-	// twice. So check directly whether other tables can be affected.
+	// The number of changes can exceed the table's row count even if no other table changed. For example, a row
+	// that is set to NULL and then deleted counts twice. So check directly whether other tables can be
+	// affected.
 	if !alone {
 		if alone, err = isolated(c, s.dropped); err != nil {
 			return err

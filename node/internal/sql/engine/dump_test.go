@@ -24,8 +24,10 @@ func TestDump(t *testing.T) {
 	}
 }
 
-// A dump whose client has stopped reading releases its snapshot at the time limit. The dump does not count
-// against the limit on concurrent cursors.
+// If a client stops reading a database dump, the dump's read transaction times out, so that the WAL can be
+// reset.
+//
+// A dump also does not count against the limit on streaming queries.
 func TestStalledDump(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

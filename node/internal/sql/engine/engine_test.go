@@ -132,8 +132,10 @@ func TestValuesAsTheyAre(t *testing.T) {
 	}
 }
 
-// A follower serves reads itself. It returns errNeedsPrimary, and commits nothing, if a request writes or
-// leaves open a transaction that may write. It does the same for a statement that it cannot prepare.
+// A follower serves reads itself, but refers writes to the primary.
+//
+// It also refers transactions that might write later, and statements that fail to compile, because the primary
+// may have a newer schema.
 func TestFollowerReads(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false
@@ -182,8 +184,8 @@ func TestCommitsAreCounted(t *testing.T) {
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
 }
 
-// TestStreamGoesOn checks that a client's connection state persists between requests, and that the foreign key
-// setting carries over to another node.
+// TestStreamGoesOn checks that a client's session state persists between requests. PRAGMA foreign_keys persists
+// even if a different server handles the next request.
 func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
 	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
@@ -297,9 +299,10 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// A client can save SQL text with store_sql and use it in later requests, until close_sql removes it. A later
-// request might use the text to write. A follower therefore returns errNeedsPrimary if text is still saved when
-// a request ends.
+// A client can save SQL text on the server and reuse it in later requests.
+//
+// A later request might write, so the text must be saved on the primary. A follower keeps such text only within
+// one request.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

@@ -65,10 +65,10 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 	return result, err
 }
 
-// endsLostTransaction handles a statement c that follows an aborted transaction. Until the client acknowledges
-// the abort, usually with ROLLBACK, its statements fail with the error in r.lost. If c is such an
-// acknowledgment, endsLostTransaction clears that error. It returns true if c needs no further work and must
-// not be passed to SQLite.
+// endsLostTransaction reports whether a statement just closes a transaction that was already aborted, as
+// ROLLBACK does. The caller must not pass such a statement to SQLite.
+//
+// As a side effect, it clears the abort error if the statement acknowledges the abort.
 func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:
@@ -129,8 +129,8 @@ func (r *request) beforeWrite() error {
 func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
 	if r.oldTxn && s.kind != kindTransaction {
-		// The statement uses the snapshot of a transaction that an earlier request started on this node. The
-		// current request therefore cannot be repeated on another node.
+		// This statement reads within a transaction that is already open on this node. The request can no
+		// longer be forwarded to the primary, which would see different data.
 		r.cannotMove = true
 	}
 	if err := r.ready(s, q, write, out); err != nil {
@@ -177,8 +177,8 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	return result, nil
 }
 
-// ready does the work that must succeed before s runs. If s writes, ready waits behind the database's other
-// writers. It then binds the arguments, and reserves room for any column names that the response will include.
+// The ready method gets a statement ready to run. It waits for other writers if the statement writes, binds the
+// arguments, and reserves memory for the result's column names.
 func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	if write {
 		if err := r.beforeWrite(); err != nil {

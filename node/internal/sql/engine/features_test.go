@@ -23,8 +23,8 @@ func TestDropTable(t *testing.T) {
 		c.want("", "BEGIN", "PRAGMA foreign_keys = OFF", "DELETE FROM t") // The pragma has no effect in a transaction.
 		c.fails("SQLITE_CONSTRAINT", "such as c", "DROP TABLE IF EXISTS main.P")
 		c.want("0 2 1", "COMMIT", "SELECT count(*), (SELECT count(*) FROM p), ("+child+") FROM t")
-		// lsnode refuses a DROP TABLE that would change the child table, but it allows an ordinary DELETE to do
-		// so.
+		// Only DROP TABLE is restricted. An ordinary DELETE may change another table through a foreign key
+		// action.
 		c.want("0", "DELETE FROM p WHERE id = 2", child)
 		c.want("", "INSERT INTO p VALUES(2, 1)", "DROP TABLE p")
 		if c.commits != 1 {
@@ -61,9 +61,11 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 	c.want("E9 text", "SELECT hex('\xe9'), typeof('\xe9') AS t")
 }
 
-// A client has a read-only transaction open on a follower, and sends COMMIT and a write in one request. The
-// whole request is forwarded to the primary. If the request has a SELECT before the COMMIT, it depends on the
-// follower's snapshot and cannot be forwarded, so the write fails.
+// A single request can commit a read-only transaction on a follower and then write. It is normally forwarded to
+// the primary.
+//
+// The exception is a request that first reads within the transaction. The primary could not repeat that read,
+// so the write fails.
 func TestWriteAfterReadOnly(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false

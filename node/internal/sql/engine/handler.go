@@ -21,8 +21,7 @@ const baseMemory = 48 << 20
 // and encodes the responses.
 type handler struct {
 	server *Server
-	// memory is the most recently seen size of the node's SQL memory setting. When the setting changes, Run
-	// adjusts the Go runtime's memory limit.
+	// memory is the SQL memory limit, in bytes, that was last used to configure the Go runtime.
 	memory atomic.Int64
 }
 

@@ -18,13 +18,14 @@ const (
 	// maxWaiting limits the read requests that are waiting to run. It also limits the writers that are queued
 	// for one database.
 	maxWaiting = 256
-	// maxWriters limits the write requests that are running or queued, across all databases.
+	// maxWriters is the number of running or queued write requests, across all databases, at which new writers
+	// are rejected. Requests that continue a transaction are exempt.
 	maxWriters = 1024
-	// maxLarge is the number of extra slots for reads with large responses. A read that must wait for memory
-	// moves to one of these slots, which frees its regular slot for another read.
+	// maxLarge is how many reads with large responses may run in addition to the usual limit on concurrent
+	// reads. It keeps reads that wait for memory from blocking small reads.
 	maxLarge = 16
-	// maxOpen limits the SQLite connections that clients hold between requests. Connections with the write lock
-	// do not count.
+	// maxOpen limits how many SQLite connections all idle clients together may hold. The one client per
+	// database that holds the write lock is exempt.
 	maxOpen    = 100
 	maxCursors = 16 // cursor requests that are streaming rows concurrently
 	maxDumps   = 8  // dumps that are streaming concurrently
@@ -71,11 +72,11 @@ func budgetFor(t worker.Task) int {
 // field is its longest duration.
 type timeouts struct{ idle, total time.Duration }
 
-// timeoutsFor returns how long a client may be idle and how long its work may take in total. The timeouts apply
-// to a transaction if one is open, and otherwise to a single statement.
+// timeoutsFor returns the idle and total timeouts for a transaction, or for a single statement if no
+// transaction is open.
 //
-// Writes block other writers, so they get the node's configured limits. Reads get at least as long. If the
-// client requested its own time limit, that value replaces both timeouts.
+// Writes block other writers, so their defaults can be stricter than those for reads. A limit that the client
+// requests overrides both timeouts.
 func timeoutsFor(t worker.Task, open, writes bool) timeouts {
 	l := timeouts{idle: max(30*time.Second, t.Limits.Idle), total: max(5*time.Minute, t.Limits.Time)}
 	if !open {

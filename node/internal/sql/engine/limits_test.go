@@ -45,8 +45,8 @@ func TestWaitingWriters(t *testing.T) {
 	}
 }
 
-// While the server drains before a switchover, the open transaction may finish. A queued writer gets
-// errNeedsPrimary, so that it runs on the next primary.
+// During a switchover, a write transaction that has already started is allowed to finish. A writer queued
+// behind it is told to run on the next primary.
 func TestDrainWithQueuedWriter(t *testing.T) {
 	c := newClient(t)
 	c.task.Time = time.Minute

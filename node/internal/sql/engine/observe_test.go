@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// The pool calls stat on a database file to detect that the file was replaced. Requests that arrived together
-// share one such check. A request that arrives later gets a new check, and so notices the replacement.
+// An SQL request notices if the database file was replaced before the request arrived. Requests that arrive
+// together share one check of the file.
 func TestObservationIsNotOlderThanRequest(t *testing.T) {
 	var p pool
 	path := filepath.Join(t.TempDir(), "app.db")

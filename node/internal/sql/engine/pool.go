@@ -50,20 +50,18 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation is the cached result of calling stat on a database file and its -wal and -shm files. Requests are
-// numbered as they arrive, and the arrival field is the number of the request that made the calls. Requests
-// with the same or a lower number were already waiting by then, so the result is fresh enough for them.
+// observation caches the result of calling stat on a database's files. Requests that were already waiting at
+// the time of those calls can reuse it.
 type observation struct {
 	path    string
 	files   fileIDs
 	arrival uint64
 }
 
-// observe returns the device and inode numbers of the database file at path and of its -wal and -shm files.
+// observe returns the device and inode numbers of a database file and its -wal and -shm files.
 //
-// The three stat calls cost almost as much as a single-row query, so observe caches the result. It reuses a
-// result only if the calls were made after the caller's request arrived. To decide that, it compares sequence
-// numbers, which requests get as they arrive. The number zero forces new calls.
+// Calling stat on them costs almost as much as a small query, so results are cached. A request never gets a
+// result from before its arrival. An arrival number of zero bypasses the cache.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
@@ -77,12 +75,10 @@ func (p *pool) observe(path string, arrival uint64) fileIDs {
 	return o.files
 }
 
-// get returns a connection to the database at path, read-only unless write is set. It reuses an idle connection
-// if the database's files have not been replaced since that connection was opened. Otherwise it opens a new
-// one.
+// get returns a read-only or writable connection to the database at path. It reuses an idle connection if
+// possible, but first checks that the database's files have not been replaced.
 //
-// The last argument is the request's sequence number, which lets requests that arrived together share one check
-// of the files. Zero forces a new check.
+// Requests with the same nonzero arrival number can share that check.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()
@@ -113,9 +109,8 @@ func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	return c, nil
 }
 
-// sharesOldIndex reports whether an open connection uses the given database file with a different -shm file
-// (WAL index) than the given one. SQLite shares the -shm mapping within a process, so a new connection would
-// also get the stale index.
+// sharesOldIndex reports whether an open connection to the database still uses an outdated -shm file. SQLite
+// shares that file's mapping within a process, so a new connection would get it too.
 func (p *pool) sharesOldIndex(files fileIDs) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -75,9 +75,8 @@ func TestSessionsAreSeparate(t *testing.T) {
 		moved.want(value, read)
 	}
 	a.want("", "PRAGMA case_sensitive_like = ON")
-	// The first client has set case_sensitive_like, which replaces the LIKE function on its connection. The
-	// second client must not inherit that replacement. Creating this index proves it, because an index accepts
-	// only the built-in LIKE, which is deterministic.
+	// One client's case_sensitive_like must not leak to another client. The pragma replaces SQLite's LIKE with
+	// a version that indexes cannot use, so a leak would make this CREATE INDEX fail.
 	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')")
 	b.want("", "DROP INDEX o")
 	a.baton = ""
@@ -256,9 +255,8 @@ func BenchmarkExecute(b *testing.B) {
 	}
 }
 
-// The engine counts commits even if the database is not in WAL mode, where SQLite never calls the WAL hook that
-// normally counts them. The node waits for a quorum only if a request reports a commit. It would therefore
-// acknowledge an uncounted commit too early.
+// Commits are counted even if the database is not in WAL mode. If one were missed, the node would acknowledge
+// it without waiting for a quorum.
 func TestCommitWithoutWAL(t *testing.T) {
 	c := newClient(t)
 	if c.want("", "DELETE FROM t WHERE id = 99"); c.commits != 0 {

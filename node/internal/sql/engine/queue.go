@@ -87,9 +87,10 @@ func (r *request) releaseSlot() {
 	}
 }
 
-// joinQueue adds the request to its database's queue of writers, and stops counting it against the limit on
-// concurrent reads. It returns false if too many writers are queued. A request that continues a transaction is
-// always accepted.
+// joinQueue adds the request to its database's queue of writers. A request that started as a read stops
+// counting as one.
+//
+// It returns false if too many writers are queued, unless the request continues a transaction.
 func (r *request) joinQueue() bool {
 	if r.queue != nil {
 		return true

@@ -50,9 +50,8 @@ func (r *request) do(p *hrana.Pipeline) ([]hrana.Result, error) {
 		results = append(results, hrana.Result{Type: "ok", Response: response})
 	}
 	if r.mustForwardWrites() && (r.inTransaction() && !r.readOnlyTxn || len(r.texts) > 0 && !r.closed) {
-		// The client has left a transaction open on this follower, or has saved SQL text here for reuse. Its
-		// next request may need that state for a write, which only the primary can run. Repeat the whole
-		// request on the primary, so that the state is created there.
+		// This request would leave an open transaction or saved SQL text on a follower. The client may need
+		// either for a later write, so rerun the request on the primary.
 		return nil, errNeedsPrimary
 	}
 	return results, nil
@@ -101,17 +100,17 @@ func (r *request) dispatch(q *hrana.Request) (*hrana.Response, error) {
 		Message: fmt.Sprintf("request of type %.40q: the type is unknown, or a required field is missing", q.Type)}
 }
 
-// isAutocommit reports whether the client should be told that no transaction is open. A transaction that
-// SQLite itself rolled back counts as ended. One that was lost in another way, such as a timeout, counts as
-// open until the client ends it.
+// isAutocommit reports whether the client should be told that no transaction is open.
+//
+// A transaction that lsnode aborted, for example after a timeout, appears open because the client must still
+// end it. One that SQLite itself rolled back appears ended.
 func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) && !r.inTransaction() }
 
 // canMove reports whether the request can be aborted here and repeated from its start on the primary.
 func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
 
-// mustForwardWrites reports whether a write would cause this request to be aborted and rerun on the primary.
-// That happens on a follower, if the client has write permission and the request is safe to rerun from its
-// start. Any other write on a follower fails with a read-only error.
+// mustForwardWrites reports whether this node is a follower that should rerun the request on the primary if it
+// writes. The client must have write permission, and the request must be safe to repeat.
 func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
 
 // prepareError returns the error to report for a statement that could not be prepared. That is normally err. On
@@ -204,15 +203,14 @@ func (r *request) reserve(n int) bool {
 	if r.memory.add(n) {
 		return true
 	}
-	// The memory budget is used up, so this request must wait. Only a limited number of reads may run
-	// concurrently. If this request is one of them, try to move it to the separate slots for large reads, so
-	// that a small read can run meanwhile.
+	// This request must wait for memory. If possible, stop counting it against the usual limit on concurrent
+	// reads, so that a small read can run meanwhile.
 	if r.slot == r.server.running {
 		r.trySlot(r.server.large)
 	}
 	wait := memoryWait
-	// If it is this request's turn to write, other writers are blocked while it waits for memory. Limit the
-	// wait to the idle timeout of a write transaction.
+	// This request is blocking the database's other writers, so wait no longer than a write transaction may be
+	// idle.
 	if r.turn != nil {
 		wait = min(wait, timeoutsFor(r.task, true, true).idle)
 	}

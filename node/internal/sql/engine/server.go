@@ -18,8 +18,8 @@ type Server struct {
 
 	running chan struct{} // semaphore that limits the read requests that are running
 	waiting chan struct{} // semaphore that limits the read requests that are waiting to run
-	// large is a semaphore for reads with large responses. A read that must wait for free memory trades its
-	// regular slot for a slot here, so that another read can start.
+	// large is a separate semaphore for reads that have had to wait for memory, so that they do not block small
+	// reads.
 	large    chan struct{}
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
@@ -106,17 +106,18 @@ func (s *Server) Run(ctx context.Context, t worker.Task, p *hrana.Pipeline) (_ *
 // serve runs a pipeline and stores the response in out.
 func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error) {
 	s := r.server
-	// Count the request before checkOut removes the client's session from the server. Otherwise drain could see
-	// neither the request nor the session's open transaction, and return too early.
+	// Count the request as active before taking its session out of the server's map. Otherwise a shutdown could
+	// see neither the request nor its open transaction, and fail to wait.
 	s.addActive(1)
 	defer r.finish()
 	if r.stream, err = s.checkOut(r.ctx, p.Baton, r.task); err != nil {
 		return err
 	}
 	r.oldTxn = r.inTransaction()
-	// SQL text that a client has saved for reuse exists only on this node, so its requests cannot be forwarded
-	// to the primary. This matters only for clients without write permission. Other clients are sent to the
-	// primary as soon as they leave text saved on a follower.
+	// A read-only client may have saved SQL text on this node for reuse. The primary lacks that text, so do not
+	// forward the request there.
+	//
+	// Clients that may write save their text on the primary in the first place.
 	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
@@ -161,12 +162,10 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo resets the client's session to its state before the request. It is called when a request is aborted
-// because it must run on the primary. The node may later retry the request on this server, and the retry must
-// start from the same state.
+// undo restores the client's session to its state before the request, so that the request can be retried.
 //
-// A session that held a connection is discarded instead, because its transaction has ended by now. Its settings
-// and counters can be rebuilt from the token that the client sends.
+// If the session already had an SQLite connection, undo closes the session instead. A retry rebuilds it from
+// the session token that the client sends.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

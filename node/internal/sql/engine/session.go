@@ -104,8 +104,8 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	return b
 }
 
-// sessionOf decodes the session from a baton, the token that a client sends with its request. A client can
-// alter its baton, so sessionOf drops settings with an unknown name or an invalid value.
+// sessionOf decodes a client's pragma settings and counters from its session token. Clients can forge tokens,
+// so unknown pragmas and invalid values are ignored.
 func sessionOf(b hrana.Baton) (s session) {
 	for pair := range strings.SplitSeq(b.State, ",") {
 		key, value, _ := strings.Cut(pair, "=")
@@ -116,8 +116,8 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		// Here, the foreign_keys entry shows only that the client has set the pragma, so assume "on". The token
-		// stores "off" in a separate flag, which older releases also use. That flag is applied after this loop.
+		// The client has set PRAGMA foreign_keys. Assume ON for now. For compatibility with older releases, OFF
+		// is encoded in a separate flag, which is applied after this loop.
 		case foreignKeys:
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:

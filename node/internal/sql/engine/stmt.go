@@ -114,8 +114,8 @@ func (c *conn) prepareSingle(sql string) (*stmt, error) {
 // prepareCached is like prepareSingle, but reuses statements. The caller calls [stmt.release].
 func (c *conn) prepareCached(sql string) (*stmt, error) {
 	if s := c.cache[sql]; s != nil {
-		// This statement may be a BEGIN. The connection's cached schema is not refreshed inside a transaction,
-		// so refresh it now for the statements that follow.
+		// In case this statement starts a transaction, pick up schema changes now. The check for them is
+		// skipped inside a transaction.
 		if s.kind == kindTransaction {
 			c.checkSchema()
 		}
@@ -269,8 +269,8 @@ func (s *stmt) step(want bool) (bool, error) {
 func (s *stmt) abort() {
 	if !s.readonly {
 		C.sqlite3_interrupt(s.c.c.db)
-		// SQLite notices the interrupt only when the statement is stepped. This step therefore does no more
-		// work: it fails with SQLITE_INTERRUPT, which triggers the rollback.
+		// Step the statement once more, so that SQLite notices the interrupt and rolls back the statement's
+		// changes.
 		C.sqlite3_step(s.s)
 	}
 }

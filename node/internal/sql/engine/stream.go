@@ -23,16 +23,17 @@ type stream struct {
 	// conn is the client's SQLite connection, or nil. A request gets one when it needs one. Between requests,
 	// it is retained only for an open transaction or temporary objects.
 	conn *conn
-	// turn is non-nil while it is this client's turn to write to the database. It points to the queue in which
-	// the other writers wait.
+	// turn is the database's queue of writers while this client has the exclusive right to write. Otherwise it
+	// is nil.
 	turn *writeQueue
 	// begun is the time from which the time limit is measured: the start of the transaction, or of its first
 	// write once it has written.
 	begun time.Time
 
-	// lost is the error that explains why the transaction was aborted, or nil. Until the client acknowledges
-	// the abort, usually with ROLLBACK, its statements fail with this error (see rolledBack for exceptions).
-	// The rest of the transaction would otherwise be committed one statement at a time.
+	// The lost field says why the client's transaction was aborted, or is nil.
+	//
+	// Further statements normally fail with this error until the client sends ROLLBACK. This keeps the rest of
+	// the transaction from being committed one statement at a time.
 	lost *hrana.Error
 	// rolledBack is set if SQLite itself aborted the transaction. As on a local connection, the client may then
 	// run queries or BEGIN a new transaction without sending ROLLBACK first.
@@ -74,14 +75,13 @@ func (s *Server) disconnect(st *stream) {
 	s.releaseTurn(st)
 }
 
-// checkOut returns a client's state, given the token that the client received with its previous response. The
-// caller has exclusive use of the state until it calls [Server.checkIn] or [Server.putBack].
+// checkOut returns the session that a client's session token refers to. The caller has exclusive use of the
+// session until it hands the session back.
 //
-// If this server has not stored the state, checkOut rebuilds it from the token. An open transaction cannot be
-// rebuilt, so it is marked as lost.
+// An unknown session is rebuilt from the token, with any open transaction marked as lost.
 //
-// If the client's previous request is still streaming rows, checkOut waits for it to end. It returns errBusy if
-// that takes too long.
+// If the session is still streaming rows for an earlier request, checkOut waits, and returns errBusy on
+// timeout.
 func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*stream, error) {
 	if text == "" {
 		return &stream{path: t.Path, write: t.Write}, nil
@@ -113,9 +113,10 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 	return st, nil
 }
 
-// take removes a client's stored state from the server and returns it. It returns nil if the ID is unknown, or
-// if the state was stored for a different database or write permission. If the client's previous request is
-// still streaming rows, take instead returns a channel that is closed when that request ends.
+// take removes a client's session from the server's map and returns it. It returns nil unless the ID, the
+// database and the write permission all match.
+//
+// If the session is busy streaming rows, the returned channel signals when to retry.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,17 +134,18 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn ends a request's use of st. It returns the baton, the token that the client must send with its next
-// request, or nil if st is closed. The server retains st only if it has state that the baton cannot carry.
+// checkIn releases a client's session after a request. It returns a token with which the client resumes the
+// session, or nil if the session is closed.
+//
+// The server stores the session only if the token alone is not enough to rebuild it.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// The token returned to the client (the baton) can name the node that should get the next request. Name
-	// this node if it retains the client's state. Also name it if the client has changed rows, so that the
-	// client reads its own writes.
+	// Route the client's next request to this node if its session is stored here. Do the same if the client has
+	// changed rows, so that it reads its own writes.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -157,8 +159,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack hands a client's state back to the server at the end of a request, without issuing a new session
-// token. The client continues with the token that it already has.
+// putBack releases a client's session after a request. Unlike [Server.checkIn], it issues no new session token,
+// so the client keeps using its old one.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -166,9 +168,10 @@ func (s *Server) putBack(st *stream, t worker.Task) {
 	}
 }
 
-// settle frees the resources that a client does not need between requests. The client keeps its SQLite
-// connection only for an open transaction or temporary objects. It keeps its turn to write only while it holds
-// SQLite's write lock. A client that has closed its session keeps neither.
+// settle frees what a session does not need between requests. An open session keeps its SQLite connection only
+// for a transaction or temporary objects.
+//
+// Queued writers may proceed unless the session still holds SQLite's write lock.
 func (s *Server) settle(st *stream) {
 	if st.closed || !st.needsConn() {
 		s.disconnect(st)
@@ -180,9 +183,10 @@ func (s *Server) settle(st *stream) {
 	}
 }
 
-// retain stores a client's state in the server until the client's next request or an idle timeout. If idle
-// clients now hold too many connections, one of them loses its connection. If too much state is stored, retain
-// discards the state of the longest-idle clients that hold no connection.
+// retain stores a client's session until its next request or an idle timeout.
+//
+// To stay within the server's limits, it may take an SQLite connection away from an idle session, or discard
+// the longest-idle sessions that have none.
 func (s *Server) retain(st *stream, t worker.Task) {
 	live := streamTTL
 	if st.inTransaction() {
@@ -218,11 +222,11 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked picks an idle client that must give up its connection, or returns nil if none must. It
-// enforces the maxOpen limit, and is called whenever a client becomes idle.
+// excessConnLocked picks an idle session to evict from its SQLite connection, or returns nil if the maxOpen
+// limit is not exceeded.
 //
-// It picks the client that has been idle longest, preferring read-only connections. Clients that hold the write
-// lock are exempt: there is at most one per database, and their timeout is short.
+// Sessions with read-only connections go first, longest idle first. A session that holds the write lock is
+// exempt, because there is at most one per database.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }
 	if !counts(added) || len(s.streams) <= maxOpen {
@@ -253,9 +257,11 @@ func (s *Server) oldestLocked(match func(*stream) bool) (oldest *stream) {
 	return oldest
 }
 
-// abandon takes an idle client's connection and its turn to write away from it, and marks any open transaction
-// as aborted. It does not release them, because the caller holds the server's lock. It returns them in a
-// temporary stream, which the caller passes to [Server.disconnect] after unlocking.
+// abandon detaches an idle session from its SQLite connection and from the queue of writers, and marks any open
+// transaction as aborted.
+//
+// The result holds the detached resources. The caller must free them with [Server.disconnect] after releasing
+// the server's lock.
 func (st *stream) abandon(code, why string) stream {
 	if st.inTransaction() {
 		st.markLost(code, why)

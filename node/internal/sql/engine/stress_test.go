@@ -91,8 +91,8 @@ func (c *client) randomTransaction(random *rand.Rand) bool {
 	case 4:
 		send(ctx, "SELECT zeroblob(100000)")
 	}
-	// The test may just have aborted the transaction, for example by canceling a request. In that case this
-	// insert must fail, and must not commit as a transaction of its own.
+	// If the transaction was just aborted, this insert must fail. Committing it alone would apply half of the
+	// transaction.
 	send(ctx, insert)
 	return send(ctx, "COMMIT")
 }

@@ -261,9 +261,8 @@ func (m *members) next() bool {
 	return !m.d.failed
 }
 
-// once records that a field has occurred in the object, and marks the decoder as failed if the field is a
-// repeat. The message is then decoded by encoding/json, which can merge the values of repeated fields. The
-// caller assigns each field a number from 0 to 7.
+// The once method rejects a duplicate field in a JSON object, which leaves the message to encoding/json. The
+// argument identifies the field as a bit index from 0 to 7.
 func (m *members) once(field uint8) {
 	if m.seen&(1<<field) != 0 {
 		m.d.fail()

@@ -23,20 +23,16 @@ func (b batch) onlyQueries() bool {
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches, each of which is sent in one request. The bool says whether a
-// transaction is already open.
+// split divides statements into batches, one per request. The bool says whether a transaction is already open.
 //
-// Queries get batches of their own, so that the node can stream their results from its replica. Queries in a
-// transaction that writes are not separated, because the write lock would be held while their results are
-// printed.
+// Queries are batched apart from other statements, so that their results can be streamed. A transaction that
+// writes stays in one piece, so that printing results does not hold up other writers.
 //
-// When split sees a whole deferred transaction that only reads, it marks the BEGIN as read-only. That
-// transaction can then run on a replica too.
+// A complete deferred transaction without writes is marked read-only, so that a replica can run it.
 func split(statements []statement, open bool) (batches []batch) {
 	start := 0
 	for at := 0; at < len(statements); open = false {
-		// Process one unit of statements per iteration. A unit is a single statement outside a transaction, or
-		// else all statements through the end of the transaction.
+		// Each iteration handles one transaction. A statement outside a transaction is handled alone.
 		unit, closed := batch(statements[at:at+1]), false
 		if open || unit[0].kind == kindBegin {
 			unit = statements[at:]
@@ -68,11 +64,11 @@ type step struct {
 	probe     bool
 }
 
-// plan builds the request for b, and a list that maps each step of the request to its statement. Each statement
-// runs only if the previous one succeeded.
+// plan builds the request for a batch, and maps each step of the request to its statement. Each statement runs
+// only if the previous one succeeded.
 //
-// The shell needs to know whether a transaction is open. After each statement that can start or end one, plan
-// therefore adds a "SELECT 1" as a probe. The node runs the probe only if no transaction is open.
+// After statements such as BEGIN and COMMIT, plan adds a "SELECT 1" with the condition is_autocommit. If that
+// query runs, the shell knows that no transaction is open.
 func (b batch) plan() (*hrana.Batch, []step) {
 	var (
 		request  hrana.Batch

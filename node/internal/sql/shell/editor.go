@@ -41,8 +41,8 @@ var (
 
 // editor reads lines from a terminal in raw mode, with editing and history.
 //
-// [term.Terminal] drops typed tabs and every character after the 4,096th, but not within a bracketed paste.
-// The editor therefore presents all text to it as pasted, and only editing keys as typed.
+// [term.Terminal] drops tabs and truncates long lines unless the text is pasted. The editor therefore disguises
+// typed text as pasted text.
 type editor struct {
 	terminal *term.Terminal
 	keys     *bufio.Reader
@@ -111,8 +111,8 @@ func (e *editor) readLine(prompt string) (string, error) {
 	return strings.ReplaceAll(line, string(markReplacement), "\ufffd"), nil
 }
 
-// Read implements [io.Reader] and supplies the input of e.terminal. It translates one keystroke at a time, so
-// that it does not process keys that belong to the next line.
+// Read feeds keyboard input to [term.Terminal]. It handles one keystroke at a time, so that keys meant for the
+// next line are not processed early.
 func (e *editor) Read(p []byte) (int, error) {
 	for e.translated.Len() == 0 {
 		if err := e.translateKey(); err != nil {

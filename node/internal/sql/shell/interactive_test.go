@@ -97,8 +97,8 @@ func TestCtrlCCancelsQuery(t *testing.T) {
 	}
 }
 
-// The shell keeps its transaction open across a rotation of the authentication token. It sends a request with
-// the new token while it waits for input.
+// An open transaction survives a rotation of the authentication token. The node rolls back transactions whose
+// token is revoked, so the shell presents the new token without waiting for user input.
 func TestShellFollowsRotation(t *testing.T) {
 	n := startNode(t, "")
 	n.client.TokenFile = filepath.Join(t.TempDir(), "token")

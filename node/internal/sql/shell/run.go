@@ -26,8 +26,8 @@ var errAbandoned = errors.New("the transaction was interrupted by a failed reque
 type statementError struct {
 	at  statement
 	err error
-	// lastUnknown is set if a request failed and its statements may or may not have been committed. It is the
-	// last statement of that request.
+	// lastUnknown is the last statement of a failed request whose changes may or may not have been committed.
+	// It is nil for other failures.
 	lastUnknown *statement
 }
 
@@ -136,8 +136,8 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		// The shell adds probe queries to learn the transaction state. The node runs a probe only if no
-		// transaction is open. This probe ran, so none is open, even if the probe returned an error.
+		// This entry comes from a helper query that the shell marked to run only outside a transaction. Any
+		// result, even an error, shows that no transaction is open.
 		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":
@@ -195,8 +195,7 @@ func (r *run) requestFailed(b batch, err error, outcomes []outcome) error {
 	case mayCommit:
 		last := b[len(b)-1]
 		failed.lastUnknown = &last
-	// The batch has no statement that could commit a change, so its outcome is not in doubt. Attribute the
-	// error to the first statement that did not finish.
+	// The failed request cannot have committed anything. Blame its first unfinished statement.
 	default:
 		failed.at = b[max(0, slices.IndexFunc(outcomes, func(o outcome) bool { return !o.done }))]
 	}

@@ -20,8 +20,8 @@ type kind int
 const (
 	kindWrite kind = iota // any statement that may change the database
 	kindQuery             // SELECT, VALUES, or a WITH statement that does not write
-	// kindOther is EXPLAIN or PRAGMA foreign_keys. These do not write, but they do not count as queries,
-	// because the node streams results only for SELECT, VALUES and WITH.
+	// kindOther is EXPLAIN or PRAGMA foreign_keys. These do not write, but the node cannot stream their
+	// results.
 	kindOther
 	kindBegin    // BEGIN or SAVEPOINT
 	kindCommit   // COMMIT or END
@@ -119,8 +119,10 @@ type scanner struct {
 
 func newScanner(r io.Reader) *scanner { return &scanner{in: bufio.NewReader(r), line: 1} }
 
-// scan returns the next statement, or io.EOF. The last statement needs no semicolon. With any other error,
-// the returned statement locates the problem and must not be run.
+// scan returns the next statement, or io.EOF at the end of the input. The last statement needs no semicolon.
+//
+// If scanning fails, the returned statement is only good for reporting the error's location, and must not be
+// run.
 func (s *scanner) scan() (statement, error) {
 	st := statement{number: s.count + 1}
 	s.text = s.text[:0]
@@ -165,8 +167,8 @@ func (s *scanner) scan() (statement, error) {
 	}
 }
 
-// classify determines a statement's kind one token at a time. It takes the kind and text of the statement so
-// far, and returns the kind after the given token. The bool marks the token that starts the statement.
+// classify decides whether an SQL statement is a query, a write, a COMMIT and so on. It is called for each
+// token, and refines its previous result.
 func classify(k kind, text []byte, first bool, token string) kind {
 	startsWith := func(word string) bool {
 		return len(text) > len(word) && bytes.EqualFold(text[:len(word)], []byte(word))

@@ -128,8 +128,8 @@ func (s *Session) reportChanged(rows int64) {
 type cancelableReader struct {
 	ctx context.Context
 	in  io.Reader
-	// buf receives the input in place of the caller's buffer, because the underlying read can continue after a
-	// canceled Read has returned.
+	// buf is a private buffer for the underlying read. That read can outlive a canceled Read call, so it must
+	// not use the caller's slice.
 	buf []byte
 }
 

@@ -16,8 +16,8 @@ import (
 // Frame kinds. A frame is its payload length (4 bytes), a call ID (4 bytes), its kind (1 byte) and the
 // payload. A node and its worker are the same binary, so the format has no version.
 const (
-	// The node sends the following frame kinds. kindRun, kindDrain and kindForget each start a new call to the
-	// worker.
+	// The node sends the next five frame kinds to its SQL worker process. The first three are requests, each
+	// with a new call ID.
 	kindRun byte = iota // an encoded Task, followed by the pipeline
 	// kindDrain makes the worker finish its open transactions before the node gives up the primary role. It has
 	// no payload.

@@ -11,7 +11,8 @@ import (
 // An idle process is killed, but not while a transaction may still be open in it.
 func TestIdleProcessOutlivesTransactions(t *testing.T) {
 	for _, task := range []Task{{Time: time.Hour}, {Limits: Limits{Idle: time.Hour}}} {
-		for _, duration := range []time.Duration{0, 2 * idleTimeout} { // of the request
+		// Simulate both an instant request and one that outlasts idleTimeout.
+		for _, duration := range []time.Duration{0, 2 * idleTimeout} {
 			synctest.Test(t, func(t *testing.T) {
 				near, far := net.Pipe()
 				defer far.Close()

@@ -28,8 +28,8 @@ type Handler interface {
 type Responder interface {
 	// Send sends a complete response. The caller must not modify body afterwards.
 	Send(status int, commits bool, body []byte)
-	// Write buffers rows and sends them in chunks. If the node has abandoned the call, Write fails once a few
-	// more chunks have been written.
+	// Write buffers rows and sends them in chunks. If the response is canceled, a few more writes may succeed
+	// before Write returns an error.
 	Write(rows []byte) (int, error)
 	// End completes a response that was sent with Write.
 	End()
@@ -98,8 +98,8 @@ func (s *server) control(f frame) {
 	default:
 		select {
 		case w.credits <- struct{}{}:
-		// The channel is full, so drop this permission to send another chunk. That should not happen: the node
-		// grants one permission per chunk that it has consumed, and the channel has room for all of them.
+		// Drop a flow-control credit that does not fit in the channel. This should not happen, because the
+		// channel has room for one credit per unacknowledged chunk.
 		default:
 		}
 	}
@@ -170,8 +170,8 @@ func (w *reply) Send(status int, commits bool, body []byte) {
 	_ = w.sendChunk(head, body, false) // fails only if the node has abandoned the call or disconnected
 }
 
-// cursorHead is the head of a response that is streamed with Write. Its length is unknown. Commits is false,
-// because only read-only requests are streamed.
+// cursorHead is the header of a streamed response, whose length is unknown. It reports no commits, because only
+// read-only requests are streamed.
 var cursorHead = Head{Status: http.StatusOK, Length: -1}
 
 // Write implements [Responder].
@@ -193,8 +193,8 @@ func (w *reply) End() {
 	_ = w.sendChunk(cursorHead, w.pending, false) // fails only if the node has abandoned the call or disconnected
 }
 
-// sendChunk sends one chunk of the response body, preceded by head if it is the first. If the limit on chunks
-// that the node has not yet consumed (window) is reached, sendChunk waits first.
+// sendChunk sends one chunk of the response body. The first chunk also carries the response header. If the node
+// has too many unread chunks, sendChunk waits.
 func (w *reply) sendChunk(head Head, chunk []byte, more bool) error {
 	f := frame{id: w.request.id, kind: kindLast, data: chunk}
 	switch {

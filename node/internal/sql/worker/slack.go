@@ -8,9 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is how much the kernel may prolong the worker process's sleeps. Longer sleeps save CPU time,
-// because the Go runtime polls less often. The value is applied only on hosts with one or two cores; Linux's
-// default is 50 µs.
+// timerSlack is how late Linux may wake a sleeping thread of the SQL worker process. A value above the default
+// of 50 µs saves CPU time on small hosts; see [startProcess].
 const timerSlack = 500 * time.Microsecond
 
 // startProcess starts the worker process. On a host with one or two cores, it raises the process's timer slack,

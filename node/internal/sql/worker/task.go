@@ -10,12 +10,11 @@ import (
 
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	// Node is the ID of this node. The worker includes it in a client's session handle (baton) if the client's
-	// next request should come to this node.
+	// Node is the ID of this node. It is put into session tokens to route a client's next request back here.
 	Node string
 	Path string // Path of the database file.
-	// Primary is set if this node is the primary. On any other node the worker runs no writes. It responds with
-	// [StatusNeedsPrimary] if the request should be forwarded to the primary, and otherwise fails the write.
+	// Primary is set if this node is the primary. Otherwise, writes are rejected or referred to the primary
+	// with [StatusNeedsPrimary].
 	Primary bool
 	Write   bool       // the client has write permission
 	Open    bool       // the pipeline continues an open transaction
@@ -24,11 +23,10 @@ type Task struct {
 	// replaces the node's idle and total timeouts, for both reads and writes.
 	Time   time.Duration
 	Limits Limits
-	// Arrival numbers tasks in the order in which the worker received them. Tasks from the same socket read
-	// share a number, and zero means unknown. [Serve] sets it.
+	// Arrival is a sequence number that [Serve] assigns to incoming tasks. Tasks that arrive together get the
+	// same number, and zero means unknown.
 	//
-	// The SQL engine must check whether the database files were replaced before a task arrived. The number lets
-	// one check serve all tasks that were already waiting.
+	// It lets waiting tasks share one check for replaced database files.
 	Arrival uint64
 }
 

@@ -3,8 +3,8 @@
 //
 //	node ── Worker ── frames over a socket pair ──▶ lsnode sql-worker: Serve ── Handler
 //
-// All calls share the socket, and frames that are ready together are sent in one write. A response longer than
-// [MaxChunk] stays in the worker and is transferred as the node's client reads it.
+// All calls share the socket, and frames that are ready together are sent in one write. The child process sends
+// a response longer than [MaxChunk] in chunks, at the pace at which the SQL client reads.
 //
 // Invariants:
 //   - At most one process exists at a time. If it exits before responding to a pipeline (a list of SQL
@@ -35,8 +35,7 @@ const (
 	Socket = 3
 	// drainPollInterval is how often Drain checks whether all responses have been read.
 	drainPollInterval = time.Millisecond
-	// idleTimeout is the shortest interval between checks for an idle worker process. A check kills the process
-	// if it has had no work since the previous check.
+	// idleTimeout is the minimum time that the worker process must be idle before it is killed.
 	idleTimeout = 5 * time.Minute
 )
 
@@ -67,7 +66,8 @@ type child struct {
 	used     bool // the process has had work since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
 	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
-	// longestIdle is the longest time that any task so far has allowed a transaction to be idle.
+	// longestIdle is the longest transaction idle timeout of any request sent to this process. The process must
+	// be allowed to sit idle for at least that long.
 	longestIdle time.Duration
 }
 
@@ -89,12 +89,11 @@ type Response struct {
 	Rows io.ReadCloser
 }
 
-// Run sends a pipeline (an encoded list of SQL requests) to the worker process, starting the process if
-// necessary. After any error other than [ErrUnavailable], the pipeline may or may not have taken effect.
+// Run sends a list of SQL requests to the worker process, starting the process if necessary. After any error
+// other than [ErrUnavailable], the SQL may or may not have taken effect.
 //
-// Run first calls the allowed callback, while holding the lock that Kill takes, and returns ErrUnavailable if
-// the result is false. To stop all pipelines reliably, the caller makes the callback return false and then
-// calls Kill.
+// The callback can veto the call by returning false. It runs under the same lock as Kill, so a veto followed by
+// Kill reliably stops all SQL.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {
@@ -115,8 +114,8 @@ func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func(
 func (w *Worker) admit(ctx context.Context, t Task, allowed func() bool) (*child, *call, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// A node that gives up the primary role first disallows requests, and then kills the worker process. Check
-	// for that before starting a process, so that a late request does not bring the worker back.
+	// Check permission before starting a process. Otherwise a delayed request could restart the worker after
+	// the node has stepped down as primary and killed it.
 	if !allowed() {
 		return nil, nil, fmt.Errorf("%w: it is no longer the primary", ErrUnavailable)
 	}

@@ -124,9 +124,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// When the node gives up the primary role, Drain gives an open transaction until the deadline to finish. It
-// then kills the worker process, which releases the write lock. A late request that the node no longer allows
-// is refused.
+// When a primary steps down, an open transaction gets until a deadline to finish. Then the worker process is
+// killed, which releases the write lock. A request that arrives afterward is refused.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
