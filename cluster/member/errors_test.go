@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// An error that wraps two sentinels always gets the same RPC code, and is retryable for the caller exactly if it
-// is retryable locally.
+// An error that wraps two sentinel errors is encoded deterministically for RPC. The decoded error is retryable
+// exactly if the original is.
 func TestEncodeJoinedErrors(t *testing.T) {
 	for _, a := range errorsByCode() {
 		for _, b := range errorsByCode() {

@@ -15,9 +15,10 @@ import (
 // forwards the request.
 const methodPropose = "cluster.propose"
 
-// MethodAbsent is the RPC method for two-host clusters that keep a third Raft vote in the archive. The primary
-// calls it to check that the other host can access that vote. Older versions lack the method, so a call also
-// shows whether a node supports the feature.
+// MethodAbsent names an RPC for two-host clusters, which simulate their missing third voter with an object in
+// the archive. The primary calls it to check that the other host can use that object.
+//
+// Older versions lack this RPC, so it also serves as a version check.
 const MethodAbsent = "cluster.absent"
 
 // Apply proposes a command to Raft and waits for the result. It returns the highest epoch that the cluster has
@@ -148,12 +149,13 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange validates a request to enable or disable the archive as a voter. It runs on the Raft
-// leader. The done result is true if the setting already has the wanted value, so that nothing needs to be
-// proposed. Enabling is rejected if the cluster has a witness.
+// checkArchiveVoteChange validates a change to the setting that lets the archive act as a tie-breaking voter.
+// It runs on the Raft leader, and returns true if the setting already has the wanted value.
 //
-// The first time the setting changes, every member must confirm by RPC that it supports the feature. An older
-// version would exit on reading the Raft log entry.
+// A cluster with a witness already has a tie-breaker, so it cannot enable the setting.
+//
+// Before the first change, every member must confirm that it knows the setting. An older version would exit on
+// reading the Raft entry.
 func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done bool, err error) {
 	// Apply all committed log entries first, because a new leader's state may lag behind its log.
 	if err := m.Raft.Barrier(ctx); err != nil {
@@ -170,8 +172,7 @@ func (m *Member) checkArchiveVoteChange(ctx context.Context, wanted bool) (done 
 				ErrInvalid, members[i].Name, members[i].Name)
 	}
 	if s.ArchiveVote != nil {
-		// The archive's vote has been enabled or disabled before. The members' versions were checked at that
-		// time, so there is no need to check again.
+		// The first change to this setting already verified that all members are new enough to support it.
 		return false, nil
 	}
 	if err := m.EachKnows(ctx, MethodAbsent); err != nil {

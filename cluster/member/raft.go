@@ -38,17 +38,19 @@ func (m *Member) ArchiveVoter() string {
 	return ""
 }
 
-// Dropped reports whether this node's state lists the given node as excluded by a quorum-loss recovery ("lsnode
-// recover"). A node leaves that list when it rejoins. Until then it may still be the Raft leader of the old
-// cluster, and this node must not follow it.
+// Dropped reports whether "lsnode recover" rebuilt the cluster without the given node. It returns false once
+// the local Raft state shows that the node has rejoined.
+//
+// A dropped node may still lead the old cluster, so it must not be accepted as Raft leader.
 func (m *Member) Dropped(id string) bool {
 	_, dropped := m.State().Dropped[id]
 	return dropped
 }
 
-// Confirm tells this node how far the cluster's replicated state has advanced. [Member.Current] treats the
-// local copy as outdated until it has advanced as far. The information must be fresh: the caller must have
-// obtained it since this process started, for example from the Raft leader.
+// Confirm sets the epochs that this node's Raft state must reach before [Member.Current] reports it as up to
+// date.
+//
+// The epochs must have been obtained since this process started, for example from the Raft leader.
 func (m *Member) Confirm(r Progress) {
 	m.mu.Lock()
 	m.confirmed = &r
@@ -56,11 +58,11 @@ func (m *Member) Confirm(r Progress) {
 	m.changed.Notify()
 }
 
-// Current returns this node's copy of the replicated state, and reports whether the copy is up to date. After a
-// restart, the copy counts as outdated until it reaches the point that was passed to [Member.Confirm].
+// Current returns this node's copy of the Raft state, and reports whether the copy has caught up with the
+// cluster since this process started.
 //
-// An outdated copy may not list the latest primaries. Their transactions would then be mistaken for ones that a
-// failover discarded.
+// An outdated copy may lack the latest epochs. Valid commits from those epochs would then appear to have been
+// lost in a failover.
 func (m *Member) Current() (*state.State, bool) {
 	m.mu.Lock()
 	least := m.confirmed

@@ -13,20 +13,19 @@ const (
 	// methodRecovered is the RPC method that asks a node for the epoch of the last quorum-loss recovery that it
 	// knows of. The response is zero if there was none.
 	methodRecovered = "cluster.recovered"
-	// rejoinCheckTimeout limits the RPC that asks a former member whether it has rejoined the cluster after
-	// "lsnode recover". If the RPC times out, it is repeated when that node next opens a Raft connection.
+	// rejoinCheckTimeout limits the RPC that asks a node whether it has rejoined the cluster, in case the local
+	// member list is outdated. After a timeout, the node's next Raft connection triggers a retry.
 	rejoinCheckTimeout = 5 * time.Second
 )
 
-// rejoined tracks nodes that have rejoined the cluster after a quorum-loss recovery excluded them. This node
-// normally rejects Raft connections from excluded nodes, and must stop doing so once they have rejoined.
+// rejoined tracks which nodes have come back after "lsnode recover" removed them, so that their Raft
+// connections are accepted again.
 //
-// The replicated state is not enough for that. If this node is new or was down, its state can still list a
-// rejoined node as excluded. If the rejoined node is the Raft leader, only it can send the log entry that
-// corrects the list. Rejecting its connections would then stall this node permanently.
+// A lagging node cannot wait for the Raft log to bring this news. If the returning node is now the leader,
+// rejecting its connections would block the log forever.
 type rejoined struct {
-	// The recovery field caches, by node ID, the epoch that each node reported for its cluster's last "lsnode
-	// recover". A node that reports this cluster's latest recovery has rejoined.
+	// The recovery map caches each node's answer to the question "in which epoch did lsnode recover last run?",
+	// by node ID. An answer that matches this node's own shows that the other node has rejoined.
 	recovery sync.Map
 	// checking holds the IDs of the nodes for which a checkRejoined call is running, so that each node has at
 	// most one.
@@ -38,11 +37,11 @@ func (m *Member) registerRecovered() {
 		Method(func(context.Context, string, Empty) (uint64, error) { return m.State().Recovered, nil }))
 }
 
-// rejectsRaft reports whether to reject a node's Raft connection because a quorum-loss recovery excluded the
-// node. A node that is known to have rejoined is accepted.
+// rejectsRaft reports whether to refuse Raft connections from a node because "lsnode recover" removed it from
+// the cluster. It does not block.
 //
-// rejectsRaft does not block. When it rejects a node, it asks that node in the background, by RPC, whether it
-// has rejoined. A later connection can then succeed.
+// The node may have joined again without this node's knowledge. rejectsRaft checks for that in the background,
+// so a later connection may succeed.
 func (m *Member) rejectsRaft(id string) bool {
 	s := m.State()
 	node, dropped := s.Dropped[id]
@@ -55,10 +54,8 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined finds out whether a former member has come back after "lsnode recover" rebuilt the cluster
-// without it. It asks that node for the latest recovery in its replicated state, and caches the answer. A node
-// that reports this cluster's latest recovery must have rejoined, because that is the only way for the recovery
-// to enter its state.
+// checkRejoined asks a removed node when "lsnode recover" last ran, and caches the answer. A node that knows
+// about the recovery that removed it must have rejoined the cluster since.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

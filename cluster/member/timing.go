@@ -75,9 +75,9 @@ func ParseTiming(profile string) (Timing, error) {
 	return Timing{}, fmt.Errorf("parse timing %q: must be auto, lan or wan", profile)
 }
 
-// StartTogether is how long a node that has just started allows for the other nodes to start as well.
+// StartTogether is the grace period after startup during which a node assumes that its peers may still be
+// booting.
 //
-// For example, after a power failure, the former primary may be the only node with the newest commits. A node
-// that boots faster therefore waits up to this long for the former primary before it takes over. In a cluster
-// with a witness, a voter that stores no data, that wait can be unlimited.
+// After a power failure, for example, it gives the former primary time to come back with its newest commits
+// before another node takes over.
 const StartTogether = 5 * time.Second

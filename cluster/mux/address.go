@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// At returns the address of a specific node, "ID@host:port". If nodeID is empty it returns hostport, at
-// which any node of the cluster may respond.
+// At builds a dial address of the form "ID@host:port", which accepts only the node with that ID. If nodeID is
+// empty, the result is a plain "host:port", which accepts whichever cluster member listens there.
 func At(nodeID, hostport string) string {
 	if nodeID == "" {
 		return hostport

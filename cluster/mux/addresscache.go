@@ -15,9 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// headStart is how long Dial waits on the address that its caller passed, before it also tries the node's
-// cached addresses. Dial tries them earlier if that address fails. It cannot rely on such a failure, because a
-// lookup at a dead DNS server can take many seconds.
+// headStart is how long Dial tries the given address alone, before it also tries the node's cached addresses.
+// Waiting for the first attempt to fail could take many seconds if the DNS server is down.
 const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps
@@ -117,8 +116,8 @@ func (m *Mux) dialWithFallback(ctx context.Context, id, hostport, alpn string) (
 		found <- conn
 	})
 	conn, err := m.dialNode(directCtx, id, hostport, alpn)
-	// Cached addresses are tried after a short delay. If the dial to hostport ended sooner and failed, try them
-	// now.
+	// If the timer has not fired yet, the cached addresses are still untried. Try them now if the direct dial
+	// failed.
 	if fallback.Stop() {
 		if err != nil {
 			conn = m.dialCached(ctx, id, hostport, alpn)

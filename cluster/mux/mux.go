@@ -43,8 +43,8 @@ type Config struct {
 	HandshakeTimeout time.Duration
 	// MaxHandshakes limits the number of accepted connections with an unfinished handshake. The default is 256.
 	MaxHandshakes int
-	// Places is the path of a file that caches the last known addresses of other nodes, so that a node can find
-	// them after a restart without DNS. If it is empty, the cache is not persisted.
+	// The Places field names a file that caches the addresses of other nodes, so that a restarted node can find
+	// them without DNS. If it is empty, the cache is kept only in memory.
 	Places string
 	// Logger receives log messages. By default they are discarded.
 	Logger *slog.Logger

@@ -11,8 +11,8 @@ import (
 type delays struct {
 	deadline time.Duration // the latest lease deadline; zero before the first one and for a sole voter
 	timing   lease.Timing  // duration, margin and renewal interval of the most recently granted lease
-	// slow is how far behind schedule the worst recent lease renewal was. Only renewals that were late enough
-	// to count as slow are included. The value is forgotten after one lease duration without such a renewal.
+	// The slow field is the longest delay among recent lease renewals. It ignores minor delays, as defined by
+	// [lease.Timing.Slow], and expires after one lease duration without a major one.
 	slow   time.Duration
 	slowAt time.Duration // when the last slow renewal completed
 }
@@ -37,14 +37,15 @@ func (d *delays) recent(now time.Duration) time.Duration {
 	return d.slow
 }
 
-// measureLocked records a new lease deadline and measures how late the renewal that extended the lease was. It
-// passes that delay to the Delayed callback. It measures nothing for the first deadline or right after the
-// lease settings have changed.
+// measureLocked records a new lease deadline. It also measures how far the renewal ran behind schedule, and
+// passes the result to the Delayed callback.
+//
+// There is no measurement for the first deadline, or right after the lease settings change.
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {
-	// The lease has ended. Keep its last deadline, so that Stall can still compute how overdue the next renewal
-	// is.
+	// There is no lease now. Keep the previous deadline, so that Stall can determine whether a delayed renewal
+	// was the cause.
 	case 0:
 		return
 	case lease.Forever:
@@ -62,12 +63,11 @@ func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d.deadline, d.timing = deadline, timing
 }
 
-// Stall reports whether lease renewals are slow now or were slow within the last lease duration. It also
-// returns how late they were. The primary calls it at the end of its term, to find out whether late renewals
-// cost it the role.
+// The Stall method reports whether lease renewals have recently run far behind schedule, and by how much. A
+// primary that is stepping down calls it to learn whether such delays were the cause.
 //
-// Stall reports false if the lease settings have changed since the last renewal, because the delay cannot be
-// computed across such a change.
+// It reports false if the lease settings have changed since the last renewal, because the old schedule no
+// longer applies.
 func (k *Keeper) Stall() (delay time.Duration, stalled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -14,30 +14,33 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// promiseFile is the file in the data directory that holds the highest candidate epoch that this node has
-// accepted. The node has promised to reject all primaries with a lower epoch.
+// promiseFile names the file in the data directory that stores a minimum epoch. By supporting a candidate for
+// primary, this node promises to reject all epochs below the candidate's.
 //
-// The epoch must be durable before the node responds to the candidate, so every failover waits for the write.
-// To make that fast, the file has two fixed-length lines, and the one with the lower epoch is overwritten in
-// place. A torn write leaves the other line intact.
+// The promise must be on disk before the node responds, so every failover waits for the write. For speed, the
+// file is updated in place. It has two fixed-length lines, and each update overwrites the older one. A torn
+// write leaves the other line intact.
 //
-// Both lines can also hold the longest lease duration that this node may grant. That duration rarely changes.
-// When it does, the whole file is replaced.
+// The file can also store the longest lease that this node may grant. A change to that value is rare, and
+// replaces the whole file.
 const (
 	promiseFile = "promise.json"
 	// promiseVersion is the normal file format: two lines of JSON, each with a checksum. Version 1 had a single
 	// JSON object and no checksum.
 	promiseVersion = 2
-	// raisedVersion marks a promise.json that older binaries must refuse to load. It is used while this node
-	// may grant leases longer than its configured duration. After a restart, an older binary would wait only
-	// for the configured duration, and could help elect a new primary while such a lease is still valid.
+	// raisedVersion is the file format used while this node allows longer leases than it is configured for, as
+	// on a slow network.
+	//
+	// Older binaries refuse to load this format. They would ignore the longer leases, and could help elect a
+	// new primary too early.
 	raisedVersion = 3
 	promiseLine   = 128
 )
 
-// promise is one line of promise.json. It holds an epoch below which this node rejects all primaries and,
-// optionally, the longest lease that the node may grant. The file has two such lines that are overwritten in
-// turn, so that a torn write leaves one intact.
+// promise is one line of promise.json. It stores the lowest epoch that this node still accepts from a primary.
+// It may also store an upper limit on lease durations.
+//
+// The file has two lines that are overwritten in turn, so a torn write leaves one intact.
 type promise struct {
 	Version int    `json:"version"`
 	Epoch   uint64 `json:"epoch"`
@@ -47,8 +50,8 @@ type promise struct {
 	LeaseSum uint32        `json:"leaseSum,omitempty"` // CRC-32 of the lease's decimal digits
 }
 
-// record is the longest lease duration that this node may grant, as stored on disk. The zero value means that
-// no duration is stored.
+// A record is an upper limit on the duration of the leases that this node grants. It is saved so that a
+// restarted node knows how long earlier leases may last. The zero value means that no limit is saved.
 type record struct {
 	lease  time.Duration
 	raised bool // true if the lease field is longer than this node's configured lease duration
@@ -75,14 +78,13 @@ type promises struct {
 	// so that a torn write leaves one intact.
 	lines  [2]uint64
 	record record
-	// needsRewrite forces the next save of the maximum lease duration to rewrite promise.json, even if the
-	// value is unchanged. The file stores that value twice. A failed write, or a write by an older binary, can
-	// leave the file with a different value than expected.
+	// needsRewrite is set when the lease limit in promise.json may differ from the one in memory, for example
+	// after a failed write. The next save of the limit must then not be skipped.
 	needsRewrite bool
 }
 
-// openPromises reads promise.json from the data directory. A missing file means that this node has not accepted
-// any candidate's epoch yet.
+// openPromises reads promise.json from the data directory. A missing file is not an error: it means that this
+// node has never supported a candidate for primary.
 func openPromises(dataDir string) (*promises, error) {
 	p := &promises{path: filepath.Join(dataDir, promiseFile)}
 	text, err := os.ReadFile(p.path)

@@ -20,8 +20,10 @@ import (
 // not renew the lease in time.
 var ErrLeaseLost = errors.New("the lease was not renewed by a majority of voters in time")
 
-// Keeper maintains a primary's lease in one epoch. It sends renewals to nonvoting nodes as well as voters, so
-// that a node's grant counts as soon as the node becomes a voter. Its methods are safe for concurrent use.
+// Keeper maintains a primary's lease for one epoch by regularly asking the cluster's members to renew it. It is
+// safe for concurrent use.
+//
+// It asks non-voters as well, so that their renewals count as soon as they become voters.
 type Keeper struct {
 	epoch  uint64
 	self   string
@@ -29,8 +31,8 @@ type Keeper struct {
 	timing func() lease.Timing // returns the lease timing that is in force now
 	logger *slog.Logger
 	renew  RenewFunc
-	// changed is notified when a renewal moves the lease deadline, and by calls such as SetMembers and Resign.
-	// A change of Raft's voters alone does not notify it.
+	// The changed notifier fires when a renewal moves the lease deadline, and on calls such as SetMembers and
+	// Resign. Raft can change its voters without firing it, so detecting that requires polling.
 	changed notify.Notifier
 	// Publish, if set, is called with locks held whenever the lease's deadline changes. Set it before the first
 	// call to SetMembers.
@@ -38,23 +40,25 @@ type Keeper struct {
 	// If this node is the only voter, the deadline is [lease.Forever], even after the node stops being primary.
 	// Its databases can safely stay writable, because no other node can take over.
 	Publish func(epoch uint64, deadline time.Duration)
-	// PublishTiming, if set, is called with locks held whenever the lease's expiry time changes. Unlike
-	// Publish, it also receives the lease's duration and safety margin.
+	// PublishTiming is an optional callback that receives each new lease deadline, along with the lease's
+	// duration and safety margin. It runs with the Keeper's mutex held.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed, if set, is called when a renewal extends the lease, and receives how late that renewal was. It
-	// is not called for a sole voter, for the initial grant, or right after the lease settings have changed. It
-	// is called with locks held. Set it before the first call to SetMembers.
+	// Delayed is an optional callback that receives how far each lease renewal ran behind schedule. It runs
+	// with the Keeper's mutex held. Set it before the first call to SetMembers.
+	//
+	// It is not called for the first renewal, right after the lease settings change, or in a cluster with one
+	// voter.
 	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
-	// voters returns the voters of the newest Raft configuration, committed or not. Its second result is false
-	// once the Raft term in which this node became primary has ended. Another leader may then have written the
-	// configuration. Guarded by mu.
+	// The voters callback returns the current Raft voters, including uncommitted changes. It returns false once
+	// this primary's Raft term is over, because the list may then come from a newer leader. The field is
+	// guarded by mu.
 	voters  func() ([]string, bool)
 	members []string // IDs of the nodes that receive lease renewals; guarded by mu
-	// unheardSince is the time of this node's last contact with another voter before it became primary. It
-	// serves as the time of last contact until another voter grants a lease renewal. Guarded by mu.
+	// unheardSince is when this node last heard from another voter before becoming primary. It stands in for
+	// the time of last contact until one of them renews the lease. Guarded by mu.
 	unheardSince time.Duration
 	// archiveIgnored is set while lease grants from the archive, the third voter of a two-host cluster, must
 	// not count toward the quorum. Guarded by mu.
@@ -146,8 +150,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	// A voter may grant a shorter lease than the primary asks for, and must then be asked more often. This
-	// variable tracks the timing of the voter's latest grant.
+	// Track the lease duration and renewal interval that this node last agreed to. A node that grants a shorter
+	// lease than requested must be asked more often.
 	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
@@ -170,8 +174,8 @@ func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	}
 }
 
-// pace returns how long to wait before the next lease renewal or lease check. That is the given renewal
-// interval, doubled for a sole voter because its lease does not expire.
+// pace returns how long to sleep between lease renewals or lease checks. It doubles the given interval if this
+// node is the only voter, because nothing is urgent while the lease cannot expire.
 func (k *Keeper) pace(renewal time.Duration) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -192,9 +196,10 @@ func (k *Keeper) recordGrant(node string, sent time.Duration, timing lease.Timin
 	}
 }
 
-// HeardOther returns when this primary last heard from another voting node, on CLOCK_BOOTTIME. That is the send
-// time of the newest lease renewal that such a node has granted. Before the first grant, it returns the
-// Keeper's creation time, which [Keeper.Unheard] can move back.
+// HeardOther returns the time of this primary's last contact with another voting node, on CLOCK_BOOTTIME.
+// Contact means a granted lease renewal, dated by when the primary sent the request.
+//
+// Before the first such renewal, it returns an initial estimate; see [Keeper.Unheard].
 func (k *Keeper) HeardOther() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -207,18 +212,19 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// Unheard tells a new Keeper how long the other voters had already been unresponsive when this node became
-// primary. Otherwise the Keeper would count their silence only from its own creation. The duration is capped at
-// one lease duration.
+// Unheard backdates this node's last contact with the other voters by the given duration, up to one lease
+// duration. A new primary calls it so that an outage that began before its promotion is noticed sooner.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised lets the archive, acting as the third voter of a two-host cluster, count toward the quorum
-// for the primary's lease. It returns a callback. Each time the archive grants the lease, call the callback
-// with the grant's expiry time. Call [Keeper.Strike] to stop counting the archive.
+// ArchivePromised starts counting the archive toward the quorum for the primary's lease, until [Keeper.Strike]
+// is called.
+//
+// A two-host cluster simulates a third voter by recording the lease in the archive. After each such write, call
+// the returned function with the new expiry time.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -232,11 +238,11 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike removes the archive, acting as the third voter of a two-host cluster, from the voters that uphold the
-// primary's lease. This can shorten or end the lease immediately.
+// Strike stops counting the archive, the tie-breaking voter of a two-host cluster, toward the lease's quorum.
+// This can shorten or end the lease immediately.
 //
-// Call Strike before telling the archive to release the lease. Once released, the archive is free to vote for
-// another node, so this primary must no longer rely on it.
+// Call Strike before erasing the lease from the archive, because another node can then use the archive to get
+// elected.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
@@ -290,8 +296,8 @@ func (k *Keeper) Until() time.Duration {
 	return k.untilLocked()
 }
 
-// untilLocked returns the lease's deadline, computed from the current Raft voters. If the deadline has changed,
-// it calls the Publish and PublishTiming callbacks.
+// untilLocked returns the lease's deadline: the last moment at which a quorum of the current voters still backs
+// this primary. It also reports a changed deadline to the Publish and PublishTiming callbacks.
 func (k *Keeper) untilLocked() time.Duration {
 	if k.voters != nil {
 		if voters, ok := k.voters(); ok {
@@ -361,8 +367,8 @@ type Lease struct {
 // Valid reports whether the primary may write now.
 func (l Lease) Valid() bool { return clock.Now() < l.keeper.Until() }
 
-// Until returns when the lease expires unless it is renewed, as a time that can be compared with time.Now.
-// While a sole voter holds the lease, the time is far in the future.
+// Until returns the lease's current expiry time, for comparison with time.Now. While a sole voter holds the
+// lease, that time is far in the future.
 func (l Lease) Until() time.Time { return clock.Wall(l.keeper.Until()) }
 
 // Deadline returns when the lease expires on CLOCK_BOOTTIME, which all processes of a host share. It returns

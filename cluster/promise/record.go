@@ -10,22 +10,22 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// recordInterval is how often a voter refreshes the maximum lease duration that it stores on disk. The refresh
-// lowers the maximum once long leases are no longer in use, and retries a failed write.
+// recordInterval is how often a voter recomputes and saves its limit on lease durations. After a restart, the
+// saved limit determines how long the voter waits for earlier leases to expire.
 const recordInterval = time.Second
 
-// Record returns the longest lease duration that this voter may currently grant to a primary.
+// The Record method returns this voter's current upper limit on the duration of a primary's lease.
 func (v *Voter) Record() time.Duration {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.core.Record()
 }
 
-// Limit returns how much of the requested lease duration this voter may grant. A grant must not exceed the
-// maximum stored on disk, because that is how long the voter waits for its grants to expire after a restart.
+// Limit caps a requested lease duration at this voter's saved maximum. A restarted voter waits only that long
+// for earlier leases to expire, so a longer lease would be unsafe.
 //
-// Limit never waits for the disk. If the request exceeds the maximum, [Voter.KeepRecord] raises the maximum in
-// the background for later renewals.
+// Limit never waits for the disk. A request that is too long makes [Voter.KeepRecord] raise the maximum in the
+// background.
 func (v *Voter) Limit(length time.Duration) time.Duration {
 	v.mu.Lock()
 	covered := v.core.Limit(clock.Now(), length)
@@ -36,18 +36,18 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord keeps this voter's maximum lease duration up to date on disk, until ctx is done. A voter must
-// store a longer duration before granting it, so that it knows how long to wait after a restart.
+// KeepRecord adjusts this voter's limit on lease durations to what primaries request, until ctx is done. It
+// never sets the limit below the result of floor().
 //
-// KeepRecord runs periodically, and also when a primary requests more than the maximum. The floor callback
-// returns the lowest value to store.
+// A higher limit is saved to disk before it takes effect, so that a restarted voter knows how long earlier
+// leases may last.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			// Saving the maximum lease duration failed. Retry only on the timer. Otherwise each request for a
-			// longer lease would wake this loop and cause another failing write.
+			// After a failed save, sleep for the full recordInterval. Otherwise every request for a longer
+			// lease would trigger another failing write.
 			short = nil
 			if !failing {
 				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
@@ -63,9 +63,10 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 	}
 }
 
-// StoreRecord recomputes the longest lease duration that this voter may grant, and saves it to disk. The new
-// maximum is long enough for all leases still in use, and is at least the given floor. If the write fails, the
-// maximum may fall but does not rise.
+// StoreRecord recomputes this voter's limit on lease durations and saves it to disk. The limit covers all
+// leases still in use, and is never less than the argument.
+//
+// A lower limit takes effect immediately. A higher limit takes effect only once it is saved.
 func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
@@ -74,8 +75,8 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// A restarted voter always waits at least as long as a LAN lease, the shortest built-in lease. A lease
-		// duration this short therefore does not need to be saved.
+		// There is no need to save a limit that is within the shortest built-in lease duration. A restarted
+		// voter always allows at least that long for earlier leases to expire.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

@@ -45,8 +45,8 @@ func TestRecordSurvivesRestart(t *testing.T) {
 			if err := v.StoreRecord(wan.Lease); err != nil {
 				t.Fatal(err)
 			}
-			// Promise two epochs. The file has two lines that are overwritten alternately, so this rewrites
-			// both.
+			// Support two candidates in turn. Each one overwrites a different line of promise.json, so the
+			// checks below cover both rewritten lines.
 			for _, epoch := range []uint64{7, 8} {
 				if err := v.Ask(t.Context(), epoch, 0, false); err != nil {
 					t.Fatal(err)

@@ -18,11 +18,11 @@ var ErrPromised = errors.New("a higher epoch has been promised")
 
 // Voter wraps a [lease.Voter] with a clock, a lock and durable storage. It is safe for concurrent use.
 type Voter struct {
-	// changed wakes the candidates' requests that are waiting for an earlier lease to expire. It is notified
-	// when a primary reports that it has stopped writing, or when this node stops being primary.
+	// The changed notifier fires when a primary reports that it has stopped writing, or when this node stops
+	// being primary. It wakes the [Voter.Ask] calls that are waiting for a lease to expire.
 	changed notify.Notifier
-	// recordTooShort is notified when a primary requests a longer lease than this voter may grant. It wakes a
-	// background loop, which raises the voter's maximum lease duration and saves it to disk.
+	// recordTooShort fires when a requested lease exceeds this voter's limit on lease durations. It wakes a
+	// background goroutine to raise the limit, because that may require a disk write.
 	recordTooShort notify.Notifier
 	configured     time.Duration // the configured lease duration
 
@@ -68,8 +68,8 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed tells the voter that this node is no longer primary, but may have failed to make its databases
-// read-only. Applications might write until the lease expires, so the voter makes candidates wait that long.
+// Deposed records that this node is no longer primary, but that its databases may still be writable. The node
+// then supports no candidate until its old lease must have expired.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())
@@ -93,12 +93,12 @@ func (v *Voter) FencedUpTo() uint64 {
 	return v.core.FencedUpTo()
 }
 
-// Ask handles a candidate's request for this voter's support in the given epoch. It blocks until the previous
-// primary has stopped writing or its lease has expired. It then durably promises to reject lower epochs. If the
-// voter already supports a higher epoch, the error wraps ErrPromised.
+// Ask handles a request from a candidate for primary. It waits until the previous primary has stopped writing
+// or its lease has expired. It then durably promises to reject all epochs below the candidate's. A candidate
+// whose epoch is already ruled out gets ErrPromised.
 //
-// The caller passes the previous primary's epoch as "newest". A sole voter sets "alone" to skip the wait,
-// because no other node can hold a lease.
+// The argument "newest" is the previous primary's epoch, which identifies the lease to wait for. Set "alone" if
+// this node is the only voter, so that no other node can hold a lease.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()

@@ -12,8 +12,8 @@
 //   - The target includes every commit that was durable on a quorum when the voters responded. Any two quorums
 //     overlap, and the most advanced reported position wins.
 //   - A position that is off the timeline is ignored, and an empty replica never wins over one with data.
-//   - Preferences (priority, declining promotion) affect only which node becomes primary, never the position.
+//   - Settings such as --priority and --no-promote affect which node becomes primary, but never the target.
 //     Priority causes a hand-over only if both nodes are at the target of every database.
-//   - A candidate whose disk is full hands over to an eligible node that has free space ([Merit]). During a
-//     switchover, a full disk is no reason to hand the role back to the outgoing primary.
+//   - A candidate whose disk is full hands over to an eligible node that has free space.
+//   - A full disk does not undo a switchover: it never makes the successor hand over to the previous primary.
 package promote

@@ -2,10 +2,10 @@ package promote
 
 import "cmp"
 
-// Merit ranks a node that is eligible to be primary. Elections, candidates and switchovers all use it.
+// A Merit describes how suitable a node is as primary, so that nodes can be ranked.
 //
-// A node whose disk is full ranks below every node that has free space, because applications cannot write
-// there. It stays eligible, so a cluster whose disks are all full still has a primary.
+// A node with a full disk ranks last, because applications cannot write there. It is not ruled out, so the
+// cluster has a primary even if all disks are full.
 type Merit struct {
 	Full     bool // a disk that holds the node's data directory or a database is full
 	Behind   int  // number of databases for which the node would have to fetch commits
@@ -24,7 +24,6 @@ func (m Merit) Compare(other Merit) int {
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.Priority, other.Priority))
 }
 
-// YieldsTo reports whether m's disk is full while the other node has free space. The other node is then the
-// better primary, regardless of priority or replication lag. If the other node is eligible, even an operator's
-// switchover to m is rejected.
+// YieldsTo reports whether m's node has a full disk while the other node has free space. When a primary is
+// chosen, this outweighs priority, replication lag and even an operator's choice.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

@@ -57,8 +57,8 @@ type Input struct {
 	// Chosen is true if the previous primary picked this node as its successor in a switchover. This node then
 	// stays the candidate even if another node has a higher priority.
 	Chosen bool
-	// Former is the ID of the previous primary. That node may be shutting down after a switchover. Its
-	// successor therefore does not hand the role back just because the successor's own disk is full.
+	// Former is the ID of the previous primary. After a switchover, that node may be shutting down. A successor
+	// with a full disk therefore skips it when looking for a node with free space.
 	Former string
 	// Excluded lists the nodes that must not be chosen as the next candidate, for example because they failed
 	// to become primary after an earlier leadership transfer.
@@ -100,8 +100,8 @@ func (in Input) voterAnswers() []Answer {
 	return out
 }
 
-// position returns the position that a node reported for a database. It returns zero if an earlier failover
-// discarded the commit at that position.
+// position returns the position that a node reported for a database. If the node's last commit was discarded by
+// an earlier failover, its replica has diverged and counts as empty: the result is zero.
 func (in Input) position(db string, a Answer) state.Position {
 	if p := a.Positions[db]; in.Line.OnLine(db, p) {
 		return p
@@ -142,11 +142,11 @@ func (in Input) holders(db string, p state.Position, answers []Answer) []string 
 	return out
 }
 
-// betterCandidate returns a node that should become primary instead of this node, and the reason. It returns
+// betterCandidate returns a node that should become primary instead of this one, and the reason. It returns
 // empty strings if there is none.
 //
-// Normally it picks only a fully up-to-date node, because a lagging node might hand leadership straight back.
-// It accepts a lagging node if this node declines promotion or has a full disk.
+// It normally considers only up-to-date nodes, so that the role does not bounce back and forth. A lagging node
+// will do if this node has a full disk or refuses to be primary.
 func (in Input) betterCandidate(self Answer, answers []Answer, targets map[string]Target) (string, string) {
 	merit := func(a Answer) Merit {
 		return Merit{Full: a.Full, Behind: in.countBehind(a, targets), Priority: a.Priority}

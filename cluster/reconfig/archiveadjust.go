@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust adds or removes the archive as the third voter of a two-host cluster, as needed. The primary calls it
-// periodically, passing all Raft members and the non-voters that are ready to become voters. A true result
-// tells the caller to make no voter changes of its own this time.
+// Adjust adds or removes the archive as the tie-breaking voter of a two-host cluster, as needed. The primary
+// calls it periodically, with all Raft members and those that are ready to become voters.
+//
+// If Adjust returns true, the caller must leave the voters alone until the next call.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -27,13 +28,12 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || allReachable:
 			return true, t.removeArchiveVoter(ctx, id)
 		}
-		// A host is unreachable, so the archive's vote may be needed for a quorum. The archive must remain a
-		// voter for now.
+		// The archive should no longer serve as a tie-breaking voter, but a host is unreachable. Postpone the
+		// removal, because the quorum may depend on the archive.
 		return true, nil
 	}
-	// At this point the Raft configuration does not include the archive. The replicated state may still have an
-	// entry for it, left by an unfinished attempt to add or remove it. Delete that entry if it is no longer
-	// needed or usable.
+	// A failed attempt to add or remove the archive's tie-breaking voter can leave its ID in the replicated
+	// state. Delete such a leftover if it is unneeded or unusable.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -56,17 +56,17 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// archiveRetryInterval is how long the primary waits after a failed attempt to make the archive a voter. It is
-// also the minimum time between checks that the follower can still use the archive's vote.
+// archiveRetryInterval is the delay before retrying to set up the archive as a tie-breaking voter. It also
+// rate-limits the checks that the follower can access that voter's state.
 const archiveRetryInterval = 5 * time.Second
 
-// addArchiveVoter makes the archive the third voter of a two-host cluster.
+// addArchiveVoter gives a two-host cluster a third voter, which is simulated with an object in the archive.
 //
-// It first creates the object in the archive that holds the voter's state. The other host rewrites that object,
-// and this host reads the change back. This proves that both hosts use the same object store.
+// To prove that both hosts use the same archive, the other host modifies the object and this host reads the
+// change back.
 //
-// It then makes the other host a voter, if necessary, and adds the archive immediately afterwards, because two
-// voters are less available than one.
+// If the other host is not a voter yet, it becomes one just before the archive does. A cluster should not stay
+// at two voters, because the failure of either would stop it.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -103,16 +103,15 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	// Keep Raft from contacting the archive while it is added as a voter. The change then needs both hosts to
-	// commit, which ensures that both know about the new voter.
+	// Cut Raft off from the archive while adding the archive as a tie-breaking voter. The change then cannot
+	// commit until both hosts have stored it, so both know about the new voter.
 	t.vote.muted.Store(true)
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
 		voters := member.VotersBut(t.member.Raft.Configuration(), "")
 		defer t.voters.Expect(voters)()
-		// Wait until both hosts have every acknowledged commit. The archive joins as a third voter with no
-		// commits. Together with a lagging host, it could otherwise elect a primary that is missing
-		// acknowledged data.
+		// Wait until both hosts have every acknowledged commit. The new third voter starts out empty, so a
+		// lagging host could use its vote to become primary and lose data.
 		if err := t.voters.AwaitCaughtUp(ctx, func() error { return t.voters.MajorityOf(voters) }); err != nil {
 			return err
 		}
@@ -127,8 +126,8 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 	return nil
 }
 
-// otherHosts returns the IDs of the other nodes that vote or are about to. The arguments are the currently
-// voting hosts and the members that are ready to become voters.
+// otherHosts merges the current voters and the nodes that are about to become voters into one list of IDs. It
+// omits this node.
 func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (ids []string) {
 	ids = slices.DeleteFunc(slices.Clone(hosts), func(id string) bool { return id == t.member.Self() })
 	for _, m := range ready {
@@ -169,11 +168,11 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the follower in a two-host cluster whether it has lost the use of the archive's
-// vote. The archive is the third voter, and its vote is unusable if its stored state was deleted or replaced.
+// otherHostLostRecord asks the follower whether it has lost access to the archive object that simulates the
+// cluster's third voter. If so, the follower could not take over after the primary fails.
 //
-// The request is sent at most once per archiveRetryInterval, and only while all hosts are reachable. Without a
-// response, the result is false.
+// It asks at most once per archiveRetryInterval, and only while all hosts are reachable. Without a response, it
+// returns false.
 func (t *ArchiveSession) otherHostLostRecord(ctx context.Context, hosts []string, allReachable bool) bool {
 	if !allReachable || time.Since(t.lastHostCheck) < archiveRetryInterval {
 		return false

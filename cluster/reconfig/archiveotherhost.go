@@ -16,17 +16,19 @@ type otherHostRequest struct {
 }
 
 type otherHostResponse struct {
-	// Lost is set if the responding host cannot use the archive as a voter. The object that holds the voter's
-	// state is missing, was replaced, or is in a different archive.
+	// Lost is true if the follower cannot use the archive object that simulates the cluster's third voter. For
+	// example, the object was deleted, or the follower is configured with a different archive.
 	Lost bool `json:"lost,omitempty"`
 	// Mark identifies a test write that the follower made to the archive. The primary looks for that write in
 	// its own archive, to verify that the two nodes use the same store.
 	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost serves the primary's check that this host can use the archive as a third voter. If the
-// request asks for a test write, this host makes one, so that the primary can verify that they share an
-// archive. Otherwise the response says whether this host has found the archive's vote unusable.
+// handleOtherHost answers the primary's check that this host can use the archive object that simulates the
+// cluster's third voter.
+//
+// On request, it makes a test write to the object. By reading that write back, the primary verifies that both
+// hosts use the same archive.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {
 		return otherHostResponse{Lost: a.lost(r.ID)}, nil
@@ -42,8 +44,7 @@ func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHos
 	return otherHostResponse{Mark: mark}, err
 }
 
-// Answer registers the handler for [member.MethodAbsent], the RPC with which the primary checks that this host
-// can use the archive as a voter.
+// The Answer method registers an RPC handler that lets the primary check this host's access to the archive.
 func (a *ArchiveVoter) Answer() {
 	a.member.Server.Handle(member.MethodAbsent, member.Method(a.handleOtherHost))
 }

@@ -14,9 +14,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long a primary keeps the archive's vote after it last needed it. In a two-host cluster,
-// the archive is a third voter that stands in for an unreachable follower. A failed attempt to give up that
-// vote is retried after the same delay.
+// releaseDelay is how long a primary keeps its lease recorded in the archive after it last needed the archive
+// for a quorum. It is also the delay before retrying a failed attempt to erase that lease.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
@@ -29,9 +28,10 @@ type ArchiveSessionConfig struct {
 	Copies Copies
 }
 
-// ArchiveSession manages the archive as the third voter of a two-host cluster, during one term of a primary. It
-// adds and removes that voter. While the other host is unavailable, it renews the lease and stores commits in
-// the archive to reach a quorum. It is safe for concurrent use, except that calls to Adjust must not overlap.
+// An ArchiveSession lets the primary of a two-host cluster keep working without its follower, for one term. It
+// uses an object in the archive to simulate a third voter, which it adds and removes as needed.
+//
+// It is safe for concurrent use, except that calls to Adjust must not overlap.
 type ArchiveSession struct {
 	vote   *ArchiveVoter
 	member *member.Member
@@ -42,23 +42,28 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// began is set once this node is primary and has every acknowledged commit. Before that, the node must not
-	// overwrite the commits that an earlier primary left in the archive.
+	// began is set once this node is primary and has every acknowledged commit.
+	//
+	// Each primary replaces the recent commits stored in the archive's voter object with its own. Doing so
+	// before began is set could lose data.
 	began atomic.Bool
-	// demand counts the operations that currently need the archive to act as a third voter. Normally the
-	// primary uses the archive's vote only when the follower is unreachable. A positive count forces its use.
+	// The demand counter, while positive, makes the primary use the archive for its quorum even if the follower
+	// is reachable. It is raised when the follower is too slow or is about to be removed.
 	demand atomic.Int32
-	// mayHoldClaim is set from just before this primary first writes its lease to the archive until the lease
-	// is known to be removed from there.
+	// mayHoldClaim is true while the archive may contain a record of this primary's lease. Such a record stops
+	// the other host from taking over. The flag is set before the record is written, and cleared after it is
+	// erased.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
-	// lastHostCheck is when the primary last checked that the follower can still use the archive's vote. It
-	// limits the rate of those checks, and is used only by Adjust.
+	// lastHostCheck is when Adjust last asked the follower about its access to the archive. Adjust uses it to
+	// rate-limit those requests.
 	lastHostCheck time.Time
 }
 
-// NewSession returns an [ArchiveSession], which manages the archive's vote while this node is primary. It also
-// attaches the session to config.Voters, so call it before membership changes are enabled with [Voters.Within].
+// NewSession creates the [ArchiveSession] for one term of this node as primary.
+//
+// It stores the session in config.Voters, which needs it for membership changes. Call NewSession before
+// [Voters.Within] enables those changes.
 func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	t := &ArchiveSession{vote: a, member: a.member, logger: a.logger, epoch: config.Epoch, term: config.Term,
 		keeper: config.Keeper, voters: config.Voters, copies: config.Copies}
@@ -66,36 +71,36 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// Begin records that this node is primary and has every acknowledged commit. From then on, each write that
-// renews the lease in the archive also stores this node's commits that are not archived yet.
+// Begin records that this node is now primary and has every acknowledged commit. Only from then on may the
+// session replace the previous primary's commits in the archive's voter object.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds reports whether this primary's lease might be stored in the archive, which is the third voter of a
-// two-host cluster. It is true from just before the first such write until the lease is known to be removed.
+// Holds reports whether the archive may contain a record of this primary's lease. In a two-host cluster, the
+// primary writes such a record to stop an unreachable follower from taking over.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
-// claimState is the private state of the loop in [ArchiveSession.Keep]. When the follower of a two-host cluster
-// is unreachable, that loop gets the archive's vote by writing the primary's lease to the object store.
+// claimState holds the variables of the loop in [ArchiveSession.Keep], which keeps the primary's lease alive
+// while the follower is unreachable.
 type claimState struct {
 	t *ArchiveSession
-	// v is the client for the archive's voting state in the object store. It is nil if the archive is not a
-	// voter, or if this node cannot use that state.
+	// v reads and writes the archive object that simulates the cluster's third voter. It is nil if the cluster
+	// has no such voter, or if this node has no access to the object.
 	v *archivevoter.Voter
-	// claims is true while this primary regularly writes its lease to the archive, in order to count the
-	// archive's vote.
+	// The claims flag is true while this primary renews its lease by writing to the archive. Each write counts
+	// as a renewal from a third voter, because it stops the other host from taking over.
 	claims bool
-	// lastNeeded is when the primary last needed the archive's vote, or zero if it never did. The primary gives
-	// up the vote no sooner than releaseDelay after this time. A failed attempt resets the time, which delays
-	// the retry.
+	// lastNeeded is when the primary last needed the archive for a quorum, or zero if it never did. The primary
+	// waits at least releaseDelay from then before it erases its lease from the archive.
+	//
+	// If erasing fails, lastNeeded is set to the current time to delay the retry.
 	lastNeeded time.Duration
 }
 
-// Keep maintains the primary's lease when the follower of a two-host cluster is unreachable. It runs until ctx
-// is done.
+// The Keep method lets the primary of a two-host cluster hold its lease while the follower is unreachable. It
+// runs until ctx is done.
 //
-// The archive is the cluster's third voter, and the primary gets its vote by regularly writing the lease to the
-// object store. Keep starts those writes when the follower stops granting renewals, or when another method
-// requests them. Once the follower is back and has caught up, Keep removes the lease from the store.
+// During such an outage, it regularly records the lease in the archive, which stops the follower from taking
+// over. It erases the lease once the follower has caught up.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -121,10 +126,10 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// step decides whether the primary needs the archive's vote, and returns how long to wait before the next
-// check. The vote is needed mainly when the follower has been silent for too long; the duration argument is the
-// length of that silence. step writes the primary's lease to the archive to get the vote, and removes the lease
-// to give the vote up.
+// step runs one iteration of the loop in [ArchiveSession.Keep], and returns how long to sleep before the next.
+// The duration argument is how long the follower has been silent.
+//
+// During a long silence, step records the primary's lease in the archive to stop the follower from taking over.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -143,8 +148,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// This node is still a candidate. Raft is about to replicate its promotion to the archive, and that
-		// write also renews the lease. No separate write is needed.
+		// During promotion, skip the separate write that renews the lease. Raft is about to write to the
+		// archive anyway, and every such write includes a renewal.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -162,9 +167,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 	return silent / 8
 }
 
-// renew extends this primary's lease by writing it to the archive, the third voter of a two-host cluster.
-// Writes to the archive are queued, and Raft's writes also extend the lease. renew skips its own write if an
-// earlier one in the queue has already done the job.
+// renew extends this primary's lease by recording it in the archive, which stops the other host from taking
+// over. It skips the write if a concurrent one has already extended the lease.
 func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -178,15 +182,14 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// release removes this primary's lease from the archive, which may then vote for another node. The caller must
-// already have stopped counting the archive's grant toward the lease's quorum.
+// release erases the record of this primary's lease from the archive. That record stops the other host from
+// taking over, so the primary must no longer be relying on it.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
 		return
 	}
-	// Giving up the archive's vote failed. Restart the releaseDelay countdown, so that the next attempt is not
-	// immediate.
+	// The lease could not be erased from the archive. Wait another releaseDelay before retrying.
 	h.lastNeeded = clock.Now()
 }
 
@@ -199,20 +202,19 @@ func (t *ArchiveSession) Release(ctx context.Context) {
 	}
 }
 
-// Await prepares for a member removal that leaves only this node and the archive as voters. The primary's lease
-// will then depend on the archive's vote. Await therefore starts renewing the lease through the archive, and
-// waits until the archive has granted it.
+// Await prepares a two-host cluster for the removal of its follower. The primary will then need the archive as
+// a tie-breaking voter, so Await waits until the lease is recorded there.
 //
-// The caller passes the IDs of the voters that will remain. If another host is among them, or the archive does
-// not vote, Await returns immediately.
+// The caller passes the voters that will remain. Await does nothing if they include another host, or if the
+// cluster has no such tie-breaker.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	// Release the demand for the archive's vote after a fixed time. It is needed only until the pending removal
-	// of a member has succeeded or failed.
+	// Force lease renewals through the archive only for a limited time, to cover the pending removal of the
+	// follower.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -220,9 +222,10 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that are not archived yet, so that the archive can store them in its role
-// as a voter. While this node is only a candidate, heldNow returns nil, which leaves the stored commits
-// unchanged.
+// heldNow returns the recent commits that the regular backup does not cover yet, to be stored in the archive's
+// voter object.
+//
+// Until this node is primary, it returns nil, which leaves the commits in that object unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
 		return nil
@@ -236,13 +239,13 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 	return !slices.ContainsFunc(t.member.VotingHosts(), behind)
 }
 
-// AwaitNeeded blocks until the primary must rely on the archive to acknowledge commits. In a two-host cluster,
-// the archive is a third voter that stands in for an unreachable follower. If the follower is reachable but too
-// slow, the caller can force the switch by canceling the second context.
+// AwaitNeeded blocks until the primary must make commits durable in the archive because its follower is
+// unreachable. If the follower is merely slow, cancel the second context to use the archive anyway.
 //
-// AwaitNeeded also waits until the object store's rate limit allows another write. Afterwards,
-// [ArchiveVoter.Held] returns the commits that the archive has acknowledged. AwaitNeeded fails if the archive's
-// vote is unavailable.
+// On success, the object store's rate limit allows another write, and [ArchiveVoter.Held] knows which commits
+// are already stored.
+//
+// AwaitNeeded fails if the archive is not available as a tie-breaking voter.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -267,12 +270,11 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// Hold makes this primary's latest commits durable without the follower, by writing them to the archive, the
-// third voter of a two-host cluster. The same write renews the lease. Hold returns the stored commits, which
-// every later primary will have.
+// The Hold method writes this primary's latest commits to the archive, so that they survive a failover without
+// the follower's help. The write also renews the lease. The result is the set of commits now stored.
 //
-// The callback lets Hold avoid a redundant write. It reports whether the archive already has all the commits
-// that the caller is waiting for.
+// Before writing, Hold may show the callback the commits that are already stored. The callback returns true to
+// skip the write.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

@@ -20,22 +20,23 @@ import (
 // process: its state is one record in the object store (package archivevoter). Implementations must be safe for
 // concurrent use.
 type Archive interface {
-	// Place returns a string that identifies this node's configured object store. The node uses it to notice
-	// that the archive has moved. The archive's voting state must not be used after a move, because the copy
-	// may be outdated.
+	// Place returns a string that identifies the configured object store, so that the node notices when the
+	// archive moves. Voting data found at a new location may be outdated, and must not be used.
 	Place() string
 	// Open returns the object store in which the archive, acting as a Raft voter, keeps its state. An error
 	// explains why the archive cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil if the archive can become a Raft voter. This node must be primary, and the archive must
-	// already contain every database that has commits. As a voter, the archive then needs to store only the
-	// later commits.
+	// Ready returns nil if the archive can start to stand in for an unreachable follower. This node must be
+	// primary, and every database with commits must already have a backup. Only newer commits then have to be
+	// written during an outage.
 	Ready() error
-	// Held returns the recent commits that are not archived yet, so that the archive can store them in its role
-	// as a voter. The result replaces the previously stored commits, which are passed as the argument. No
-	// database may move backward as a result. Held must not block.
+	// Held returns the recent commits that the regular backup does not cover yet. They will replace the
+	// argument, which is the set now stored in the archive's voter object.
+	//
+	// For each database, the result must end at the same position as the argument or later. Held must not
+	// block.
 	Held(old archivevoter.Held) archivevoter.Held
-	// Drop deletes everything that the archive stored while it acted as the Raft voter with the given ID.
+	// Drop deletes the archive objects that held the state of a former simulated voter with the given ID.
 	Drop(ctx context.Context, id string) error
 }
 
@@ -58,27 +59,27 @@ type ArchiveVoter struct {
 	config ArchiveConfig
 	logger *slog.Logger
 
-	// muted stops Raft from sending requests to the archive, the third voter of a two-host cluster. It is set
-	// while that voter is being added, so that the change can commit only if both hosts have stored it.
+	// The muted flag cuts Raft off from the archive while the archive is being added as a tie-breaking voter.
+	// The change then cannot commit until both hosts have stored it, so both know about the new voter.
 	muted atomic.Bool
 
 	mu sync.Mutex
-	// voter reads and writes the state that the archive keeps as a Raft voter. It is nil if this node knows of
-	// no such state or cannot use it. Guarded by mu.
+	// The voter field is the client for the archive object that simulates the cluster's third voter. It is nil
+	// if there is no usable object. Guarded by mu.
 	voter *archivevoter.Voter
-	// saved is a copy of this node's voter.json file. It holds the ID, key and store location that the node
-	// needs to use the archive's vote. Guarded by mu.
+	// The saved field caches this node's voter.json. That file holds the ID, encryption key and location of the
+	// archive object that simulates the cluster's third voter. Guarded by mu.
 	saved archivevoter.Saved
-	// moved is set if this node's archive location has changed since the archive was set up as a Raft voter.
-	// Guarded by mu.
+	// The moved flag is set if this node is now configured with a different archive. It then cannot use the
+	// simulated third voter, whose state is in the old archive. Guarded by mu.
 	moved bool
-	// obstacle is the reason why this node, as primary, could not add the archive as a Raft voter, or nil.
+	// obstacle is the error that kept this primary from setting up the cluster's simulated third voter, or nil.
 	// Guarded by mu.
 	obstacle error
 }
 
-// OpenArchiveVoter returns this node's handle on the archive voter (an object store that casts the third vote).
-// It loads that voter's saved identity, if any, from the data directory.
+// OpenArchiveVoter returns an [ArchiveVoter], with which a two-host cluster simulates a third voter using an
+// object in the archive. It loads that voter's ID and key from the data directory, if present.
 func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, error) {
 	a := &ArchiveVoter{member: m, config: config, logger: config.Logger}
 	saved, err := archivevoter.Load(config.DataDir)
@@ -89,9 +90,8 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// adopt creates the client through which this node uses the archive's vote, from the details saved in the data
-// directory. It leaves the client nil if the vote is unusable, for example because the archive has moved to
-// another store.
+// adopt applies the contents of voter.json, and creates a client for the archive object that the file
+// describes. It leaves the client nil if the object is unusable, for example because the archive has moved.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -124,9 +124,11 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// Speak tells Raft how to reach the archive voter (an object store that casts the third vote). Raft's requests
-// to that voter then become reads and writes in the store. While the archive votes, Speak also raises the
-// election timeout if necessary, to give the store time to respond.
+// The Speak method connects Raft to the cluster's simulated third voter. Raft's requests to that voter become
+// reads and writes of an object in the archive.
+//
+// While the cluster has such a voter, Speak also keeps the election timeout long enough for the object store to
+// respond.
 func (a *ArchiveVoter) Speak() {
 	if err := a.member.Raft.Unhurried(a.member.ArchiveVoter() != ""); err != nil {
 		a.logger.Warn("cannot adjust the election timeout for the archive voter", "error", err)
@@ -140,8 +142,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setObstacle records why the archive could not be added as a Raft voter, and logs each new reason. A nil error
-// clears the reason.
+// setObstacle records why setting up the cluster's simulated third voter failed, and logs the error if it has
+// changed. Pass nil to clear it.
 func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -151,8 +153,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// voting returns the client for the archive's voting state in the object store. It returns nil if the archive
-// is not currently a Raft voter, or if this node cannot use that state.
+// The voting method returns the client for the archive object that simulates the cluster's third voter. It
+// returns nil if Raft currently has no such voter, or if this node has no access to the object.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -160,9 +162,10 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// learn prepares this node to use the archive voter (an object store that casts the third vote) with the given
-// ID. It waits until the replicated state lists that voter. It then durably saves the voter's ID and key, and
-// sets up access to the store. Each host of a two-host cluster does this before the voter is added to Raft.
+// The learn method gives this node access to the archive object that simulates the cluster's third voter. It
+// waits for the object's encryption key to arrive through Raft, and saves the key for use after a restart.
+//
+// Both hosts must call it before the voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	if a.config.Archive == nil {
 		return fmt.Errorf("%w: node %s has no archive that can vote; start it with the same --archive", member.ErrInvalid,
@@ -188,17 +191,16 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run does the periodic upkeep for the archive's role as a third voter, until ctx is done. The archive can be
-// added or removed as a voter at any time. Once per second, Run therefore updates Raft's connection to the
-// archive and this node's voter.json file.
+// Run keeps this node's access to the cluster's simulated third voter up to date, until ctx is done. It polls
+// every second, because that voter can be added or removed at any time.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		// Each time the archive becomes a voter, check once that its voting state still exists in the store.
-		// Retry on the next iteration if the read gives no definite answer.
+		// Read a new voter's object from the archive once, to notice early if it has been deleted or replaced.
+		// After any other error, retry in the next iteration.
 		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
@@ -215,15 +217,15 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// maxNumberLag limits disk writes. When the archive acts as a Raft voter, each update of its state has a
-// sequence number. A node saves that number in its data directory again only after it has grown by
-// maxNumberLag.
+// maxNumberLag is how far the locally saved version number of the archive's voter object may fall behind, to
+// limit disk writes. A restarted node uses that number to notice if the object was replaced with an older
+// version.
 const maxNumberLag = 100
 
-// persist updates voter.json, this node's file about the archive's role as a third voter. The archive's voting
-// state has a sequence number, which persist saves occasionally so that a rollback can be detected after a
-// restart. persist also records whether that state has been lost. It deletes the file once the cluster has
-// removed that voter.
+// persist updates voter.json, the local file that describes the archive object behind the cluster's simulated
+// third voter. It deletes the file once the cluster has removed that voter.
+//
+// The file lets a restarted node know if the object was deleted or replaced with an older version.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -244,8 +246,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// The archive's voting state can also be lost while the archive is still being added as a voter. Do not log
-	// an error in that case, because the primary logs the failed addition.
+	// Log the loss only if the voter is already part of the Raft configuration. If it is still being added, the
+	// primary reports the failure.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -264,20 +266,21 @@ func (a *ArchiveVoter) persist() error {
 	return nil
 }
 
-// lost reports whether this node cannot use the archive voter (an object store that casts the third vote) with
-// the given ID. That happens if the voter's stored state was deleted or replaced, or is not in this node's
-// archive.
+// The lost method reports whether this node is unable to use the archive object that simulates the given voter.
+// For example, the object was deleted, or this node is configured with a different archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask requests the database positions stored in the archive, the third voter of a two-host cluster. The caller
-// is a candidate for primary.
+// Ask lets a candidate for primary learn which commits the archive stores as the tie-breaking voter of a
+// two-host cluster.
 //
-// The request can cancel this node's earlier lease, so the node's databases must be read-only first. Ask waits
-// for the caller to signal that by closing the channel. If the other host is reachable, Ask also gives it up to
-// hostResponseWait to respond first, which makes the request unnecessary.
+// The request also erases any earlier lease recorded in the archive, which may be this node's own. Ask
+// therefore waits for the caller to make the local databases read-only and close the channel argument.
+//
+// If the other host is reachable, Ask first waits up to hostResponseWait, because that host's answer makes the
+// request unnecessary.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
 	select {
@@ -306,13 +309,13 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	return promote.Answer{Node: id, Positions: held.Positions(), NoPromote: true}, nil
 }
 
-// hostResponseWait is how long a candidate for primary waits for a responsive host to report its database
-// positions. After that, the candidate requests the positions from the archive, which is the third voter.
+// hostResponseWait is how long a candidate for primary waits for the other host's database positions, while
+// that host is reachable. After that, the candidate reads positions from the archive instead.
 const hostResponseWait = 3 * time.Second
 
-// Quiet checks the archive for signs that the other host of a two-host cluster is active. A host calls it
-// before starting an election. The result is false if the other host holds the lease in the archive, if that
-// host has just been elected, or if the check fails.
+// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. It
+// returns false if the archive cannot be read. A host in a two-host cluster calls it before starting an
+// election.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -324,9 +327,10 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the recent commits that a primary has stored in the archive in place of an unreachable follower.
-// The result comes from this node's cache, and is nil if the cache is not from the current Raft term. Call Held
-// only on the Raft leader, during its promotion or while it depends on the archive's vote.
+// Held returns the recent commits that a primary wrote to the archive while its follower was unreachable. It
+// reads a local cache, and returns nil if the cache is not from the current Raft term.
+//
+// Call it only on the Raft leader, during promotion or while the quorum depends on the archive.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -340,18 +344,17 @@ func (a *ArchiveVoter) Held() archivevoter.Held {
 type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
-	// Needed is true if this node is primary and may depend on the archive's vote to hold its lease and
-	// acknowledge commits.
+	// Needed is true if this node is primary and might currently be relying on the archive for its quorum.
 	Needed bool
 	// Silent is how long requests to the object store have been pending or failing. It is zero if none are.
 	Silent time.Duration
-	// Err is the current problem with the archive's vote, if any. It can be a reason why the archive cannot
-	// vote, or the error of the last request to the object store.
+	// Err explains why the archive is not working as a tie-breaking voter, for example because the last request
+	// to the object store failed. It is nil if no problem is known.
 	Err error
 }
 
-// Status returns the current status of the archive as a Raft voter. The argument says whether this node is a
-// primary that may depend on the archive's vote. It affects only [ArchiveStatus.Needed].
+// Status reports on the cluster's simulated third voter, whose state is stored in the archive. Pass true if
+// this node is a primary that might be relying on that voter; this affects only [ArchiveStatus.Needed].
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
@@ -371,8 +374,8 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	return vote
 }
 
-// errMoved means that this node's archive location has changed since the archive became a Raft voter. The
-// voting state is still in the old location.
+// errMoved means that this node is now configured with a different archive. The state of the cluster's
+// simulated third voter is still in the old one.
 var errMoved = fmt.Errorf("%w: this node's archive has changed since the archive became a voter", archivevoter.ErrLost)
 
 // lazyStore is a store that is opened on first use.
@@ -423,8 +426,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release gives up the lease that the archive, as a Raft voter, granted to this node. It reports whether that
-// is known to have succeeded. A lease that is not released eventually expires.
+// release erases the record of this node's lease from the archive, and reports whether it succeeded. After a
+// failure, the lease eventually expires anyway.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

@@ -2,12 +2,14 @@
 // time, only while the lease is held, and only if every quorum of the new voters has the acknowledged commits.
 // Package cluster calls it on the primary.
 //
-// When two hosts vote, the archive can be the third voter (package archivevoter). This archive voter has no
-// process. Its state is an object in the archive, called its record, which the hosts read and write. Through an
-// [ArchiveVoter], a node acts for that voter in elections. Through an [ArchiveSession], the primary adds or
-// removes the voter. While the other host is unavailable, the session also renews the primary's lease by
-// writing to the record.
+// A two-host cluster can simulate a third voter, so that it survives the failure of either host (package
+// archivevoter). This voter has no process. Its state is an object in the archive, called its record, which
+// both hosts read and write. While the follower is unavailable, the primary reaches a quorum by writing its
+// lease and its recent commits to the record.
 //
-// The package does not admit nodes or choose the primary. It does not interpret the commits that are stored in
-// the record; the node's [Archive] provides them.
+// An [ArchiveVoter] gives a node access to the record, for example during elections. An [ArchiveSession] lets
+// the primary add the simulated voter, remove it, and renew the lease with it.
+//
+// The package does not admit nodes or choose the primary. It treats the commits in the record as opaque data,
+// which the node's [Archive] supplies.
 package reconfig

@@ -9,13 +9,12 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// planWitnessVote decides whether the witness, a member without databases, should vote. The witness should vote
-// only if the number of other voters is even. Adding it to an odd number would enlarge the quorum without
-// tolerating another failure.
+// planWitnessVote decides whether the witness, a member without databases, should be a voter. A witness helps
+// only if the number of other voters is even. Otherwise it enlarges the quorum without tolerating another
+// failure.
 //
-// The ready argument lists the members that are about to become voters. planWitnessVote returns that list, with
-// the witness appended if it should be added. The second result is the ID of a witness that should stop voting,
-// or "".
+// planWitnessVote takes the list of members that are about to become voters, and appends the witness if it
+// should join them. The "surplus" result is the ID of a witness to demote, or "".
 func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consensus.Member, surplus string) {
 	s := vs.member.State()
 	keepers := len(ready)
@@ -40,12 +39,11 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 	return ready, ""
 }
 
-// awaitEligible returns nil if a member can become a voter. The member must have recently accepted a renewal of
-// the primary's lease, and must have every acknowledged commit.
+// awaitEligible checks that a member can safely become a voter. The member must have recently renewed the
+// primary's lease, and must have every acknowledged commit.
 //
-// A witness stores no commits. For a witness, awaitEligible waits until enough of the existing voters have
-// every acknowledged commit. Without that wait, a lagging voter and the witness could form a quorum that lacks
-// commits.
+// A witness stores no commits, so it could form a quorum with a lagging voter and lose data. For a witness,
+// awaitEligible therefore waits for the existing voters to catch up.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

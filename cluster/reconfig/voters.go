@@ -25,8 +25,9 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// Expect delays the acknowledgement of commits until the given nodes have them, in addition to a quorum.
-	// Nodes that are down or far behind are ignored. Call release to end the delay. Calling it twice is safe.
+	// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. It
+	// ignores nodes that are down or far behind. The returned function ends the requirement, and is safe to
+	// call twice.
 	Expect(nodes []string) (release func())
 }
 
@@ -54,20 +55,20 @@ type Voters struct {
 	// termCtx is canceled when this primary must stop changing the membership. [Voters.Within] sets it.
 	termCtx context.Context
 	mu      sync.Mutex // held during a membership change
-	// leaving is set while this node hands over the primary role. A cluster with two voters normally demotes
-	// the follower to a non-voter. That must not happen during a handover.
+	// The leaving flag is set while this node hands over the primary role. It suspends most automatic voter
+	// changes, which might otherwise turn the successor into a non-voter.
 	leaving atomic.Bool
 	// lastCatchUp is when the primary last slowed down its clients so that lagging nodes could catch up and
 	// become voters. It limits how often that happens. Only Run's goroutine uses it.
 	lastCatchUp time.Time
 }
 
-// currentTiming returns this node's timing settings. If they are set to automatic, it adjusts them to the
-// cluster's current timing level.
+// currentTiming returns this node's lease duration and related timeouts. With automatic timing, they grow when
+// the cluster finds the network slow.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
-// New returns a [Voters], which manages the cluster's membership for one term of a primary. It also tells the
-// lease keeper which members to request lease renewals from.
+// New returns a [Voters] for one term of a primary. As a side effect, New passes the current members to
+// config.Keeper, which asks them to renew the lease.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
 		logger: config.Logger}
@@ -75,8 +76,8 @@ func New(m *member.Member, config Config) *Voters {
 	return vs
 }
 
-// Within enables membership changes until ctx is done. The caller must cancel ctx before this node stops being
-// primary.
+// The Within method sets the context that limits how long membership changes are allowed. The caller must
+// cancel it before this node stops being primary.
 func (vs *Voters) Within(ctx context.Context) { vs.termCtx = ctx }
 
 // Done returns a channel that is closed once no more membership changes are allowed.
@@ -89,9 +90,8 @@ func (vs *Voters) Settle() (resume func()) {
 	return vs.mu.Unlock
 }
 
-// Leave records that this node is handing the primary role to another node. Until the returned function is
-// called, the primary suspends most automatic voter changes. Those could otherwise take the vote away from its
-// successor.
+// Leave suspends most automatic voter changes until the returned function is called. The primary calls it
+// during a switchover, so that the successor is not turned into a non-voter.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
@@ -159,8 +159,8 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 // A new primary must call FinishRemovals before it admits any node.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
-		// A primary is always a voter. If this node is not listed as one, the Raft configuration could not be
-		// read, and every member would appear to be missing from it. Remove nothing.
+		// A primary is always a voter, so the Raft configuration must be unreadable. Continuing would remove
+		// every member.
 		return
 	}
 	members := vs.member.Raft.Configuration()
@@ -176,12 +176,12 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 	}
 }
 
-// MajorityOf checks that switching to the given set of voters cannot lose data. Every possible quorum of the
-// set must include a node that has every acknowledged commit. If too few nodes have caught up, the error wraps
+// The MajorityOf method returns nil if the cluster can switch to the given voters without losing data. Every
+// possible quorum must include a node that has all acknowledged commits. Otherwise the error wraps
 // [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// The archive can be a third voter beside two hosts, but leave it out of this check. It cannot form a
-	// quorum alone. If the hosts are caught up, every quorum therefore includes a node with all commits.
+	// Consider only real hosts, not a tie-breaking voter that is simulated in the archive. That voter cannot
+	// form a quorum alone, so it is enough that the hosts are caught up.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	var behind []string
@@ -301,9 +301,10 @@ func (vs *Voters) adjust(ctx context.Context) error {
 	return nil
 }
 
-// collectReady returns the members that can become voters now. Under continuous writes, a member might always
-// lack the newest acknowledged commit and never qualify. collectReady therefore briefly makes the primary wait
-// for such members before it acknowledges commits, until release is called. Because this delays clients, it
+// collectReady returns the members that can become voters now, because they have every acknowledged commit.
+//
+// Under continuous writes, a member might never get there. collectReady therefore briefly holds back
+// acknowledgements until such members have the commits, or until release is called. This delays clients, so it
 // happens at most once per catchUpInterval.
 func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, lagging := vs.ready(members)
@@ -327,9 +328,12 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// Expect lets lagging nodes catch up before a membership change. It makes the primary wait for those nodes, in
-// addition to a quorum, before acknowledging commits. The waiting ends when release is called. It also ends
-// after [ExpectAtMost], so that a node that dies cannot block clients for long.
+// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. Those
+// nodes can then obtain every acknowledged commit even under continuous writes, as a membership change
+// requires.
+//
+// The requirement ends when release is called, or after [ExpectAtMost], so that a dead node cannot block
+// clients for long.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
 	timer := time.AfterFunc(ExpectAtMost, end)
@@ -344,14 +348,13 @@ const (
 	// voters. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
-	// ExpectAtMost limits how long the primary slows down its clients to let lagging nodes catch up before a
-	// membership change.
+	// ExpectAtMost is the timeout for [Voters.Expect], which holds back commit acknowledgements so that lagging
+	// nodes can catch up.
 	ExpectAtMost = time.Second
 )
 
-// ready finds the non-voters that are eligible for a vote. It returns the members that have caught up, and
-// separately the IDs of those that are still lagging. Witnesses, configured read replicas and unreachable nodes
-// are left out.
+// The ready method finds the members that could become voters. It returns those that have caught up, and
+// separately the IDs of those that lag. It skips witnesses, configured read replicas and unreachable nodes.
 func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, others []string) {
 	nodes := vs.member.State().Nodes
 	for _, m := range members {
@@ -367,15 +370,17 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 	return ready, others
 }
 
-// AddVoter makes a member a voter. The member must have recently accepted a renewal of the primary's lease, and
-// must have every acknowledged commit. A witness stores no commits, so it is added only once enough of the
-// existing voters have them all.
+// AddVoter makes a member a voter. The member must have recently renewed the primary's lease, and must have
+// every acknowledged commit.
+//
+// A witness stores no commits. To add one, enough existing voters must be caught up that every new quorum
+// includes one of them.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()
 	err := vs.Change(ctx, func(ctx context.Context, since uint64) error {
-		// The member may have been removed since it was found ready. Raft would add it as a new voter that is
-		// unknown to the cluster and never responds.
+		// Check that the member has not been removed in the meantime. Otherwise Raft would add it back as a
+		// voter that never responds.
 		if !slices.ContainsFunc(vs.member.Raft.Configuration(), func(now consensus.Member) bool { return now.ID == m.ID }) {
 			return member.ErrUnknownNode
 		}
@@ -407,8 +412,8 @@ func (vs *Voters) demote(ctx context.Context, id, reason string) error {
 	return nil
 }
 
-// refresh updates the set of members with which the primary renews its lease, from the newest Raft
-// configuration. It omits the archive if that is a voter.
+// refresh updates the list of nodes that the primary asks to renew its lease, from the newest Raft
+// configuration.
 func (vs *Voters) refresh() {
 	var all []string
 	for _, m := range vs.member.Raft.Configuration() {
@@ -421,11 +426,11 @@ func (vs *Voters) refresh() {
 	vs.keeper.SetMembers(vs.Counting, all)
 }
 
-// Counting returns the voters that count toward a quorum for the lease and for commits. They come from the
-// newest Raft configuration, even if it is not committed yet.
+// The Counting method returns the voters from which lease and commit quorums are formed. The list includes Raft
+// configuration changes that are not committed yet.
 //
-// The second result is false once a newer Raft term has started. A newer leader may have changed the voters and
-// discarded this primary's commits. The caller must then stop counting quorums.
+// It returns false once a newer Raft term has started. The caller must then trust no quorum, because a newer
+// leader may have changed the voters and discarded this primary's commits.
 func (vs *Voters) Counting() (ids []string, ok bool) {
 	// The order of these two reads matters. A newer leader raises this node's Raft term before it can change
 	// the voters. Checking the term last therefore detects any voter list that came from a newer leader.
