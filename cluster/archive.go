@@ -8,16 +8,19 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// SetArchiveVotes sets whether the archive casts the third vote in a cluster with two voting hosts. The change
-// is committed on return. Enabling the vote fails if a member runs a version that does not support it, or if a
-// witness (a voter without databases) already has the third vote.
+// SetArchiveVotes enables or disables the use of the archive as a tiebreaker between two hosts. The hosts then
+// compete for a third vote by writing to an object in the archive.
+//
+// The change is committed on return. Enabling fails if a member is too old to support the feature, or if the
+// cluster already has a witness node as its tiebreaker.
 func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the recent commits that the archive holds in its role as the third voter of a two-host cluster.
-// These are commits that regular archiving has not uploaded yet. Call Held only on the Raft leader, because
-// other nodes have no current copy of the archive's voting state.
+// Held returns the commits that a primary of a two-host cluster has saved in the archive because its follower
+// was unavailable. These commits are stored apart from the regular backup.
+//
+// Call Held only on the Raft leader. It reads a cache that is outdated on other nodes.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
 // ArchiveVote returns the current status of the archive voter, an object store that casts the third vote in a
@@ -27,12 +30,11 @@ func (c *Cluster) ArchiveVote() ArchiveVote {
 	return c.archive.Status(err == nil && t.archive.Holds())
 }
 
-// AwaitArchive blocks until this primary must store commits in the archive to reach a quorum, and the archive
-// is ready for another write. In a two-host cluster, the archive can act as the third voter. The call fails if
-// this node is not primary or cannot use the archive as a voter.
+// AwaitArchive blocks until it is time to write commits to the archive in place of an unresponsive follower. It
+// fails unless this node is primary of a two-host cluster that can use the archive as a voter.
 //
-// Normally the archive is needed only if the other host does not respond. If that host responds but is slow to
-// store commits, the caller can cancel the "urgent" context to use the archive anyway.
+// A follower may also be responsive but slow. To stop waiting for such a follower and switch to the archive,
+// cancel the second context.
 func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -41,12 +43,11 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive makes this primary's recent commits survive a failover without the help of the other host. It
-// stores them in the archive, which acts as the third voter of a two-host cluster. The same write renews the
-// lease. It returns the stored commits.
+// HoldInArchive saves this primary's recent commits in the archive, so that they survive a failover even if the
+// follower of a two-host cluster lacks them. It returns the saved commits. A successful write also renews the
+// primary's lease.
 //
-// The callback lets the caller avoid a needless write. It receives the commits that are already stored, and
-// returns true if they include all that the caller needs.
+// The callback receives the commits that are already saved. It can return true to skip the write.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

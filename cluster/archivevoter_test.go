@@ -200,8 +200,8 @@ func TestArchiveMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := w.primary()
-	// The object that holds the archive's state as third voter has just been deleted. Kill the follower, so
-	// that the primary must turn to the archive for a quorum and notices the deletion.
+	// The test has just deleted the cluster's objects from the archive. Kill the follower, so that the primary
+	// falls back on the archive and notices the loss.
 	w.others(p)[0].kill()
 	for _, n := range w.nodes {
 		if n.c == nil && n != third {

@@ -83,9 +83,9 @@ func (w *testCluster) failOver() {
 	w.eventually(old.name+" follows", func() bool { return old.c.Role() == cluster.RoleFollower })
 }
 
-// TestArchiveMoves checks that two hosts can move to another archive while the archive casts the third vote.
-// The hosts move one at a time, and the objects are copied repeatedly meanwhile. Once both hosts use the new
-// store, it must vote under a new voter ID.
+// TestArchiveMoves checks that two hosts that use the archive as a tiebreaker can switch to another object
+// store, one host at a time. Meanwhile the test keeps copying objects between the stores, as a migration tool
+// would. In the end, the new store must be the tiebreaker, under a new voter ID.
 func TestArchiveMoves(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -126,8 +126,8 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	copy := store.NewMemory(nil)
 	copyAll(t, st, copy)
 	other.kill()
-	// The archive has just been copied, and the follower is down. Commits from now on reach the primary and the
-	// original archive, so the copy becomes outdated.
+	// Make the copy of the archive outdated. With the follower down, the primary saves new commits in the
+	// original archive only.
 	w.checkAcked(w.primary())
 	p.kill()
 	other.moveTo(copy, "second")
@@ -141,9 +141,9 @@ func TestCopyOfArchiveHasNoVote(t *testing.T) {
 	w.awaitArchiveVoter(st, "")
 }
 
-// TestRotateTokenWithArchiveVote rotates the cluster token while the archive casts the third vote, with and
-// without killing the primary. The voting state stored in the archive must stay readable and must not contain
-// the new token in plain text.
+// TestRotateTokenWithArchiveVote changes the secret token of a two-host cluster that uses the archive as a
+// tiebreaker, with and without killing the primary. Failover must still work afterward, and the archive must
+// not contain the new token in plain text.
 func TestRotateTokenWithArchiveVote(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -257,9 +257,9 @@ func TestArchiveVoteAndWitness(t *testing.T) {
 	refused("a witness beside the archive", first.w.add("another", asWitness).tryStart(first.c.Address()), "--archive-votes=false")
 }
 
-// TestArchiveWaitsForBothHosts checks that the archive does not become the third voter while one of the two
-// hosts is behind. As a new voter, the archive holds no commits yet. Together with the lagging host, it would
-// form a quorum that lacks acknowledged commits.
+// TestArchiveWaitsForBothHosts checks that a two-host cluster starts using the archive as a tiebreaker only
+// when both hosts have caught up. Otherwise the lagging host could win an election and lose acknowledged
+// commits.
 func TestArchiveWaitsForBothHosts(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)
@@ -273,8 +273,8 @@ func TestArchiveWaitsForBothHosts(t *testing.T) {
 		}
 	}
 	w.eventually("three hosts vote, and no archive", voters(3))
-	// Removing the third host will let the archive take its place as a voter. Slow down the archive's requests,
-	// so that the test can make a host lag before that happens.
+	// Once the third host is removed, the other two start using the archive as a tiebreaker. Slow down the
+	// archive, so that the test has time to make a host lag first.
 	st.Inject(store.Fault{Delay: 300 * time.Millisecond})
 	third.kill()
 	w.eventually("it is removed", func() bool { p := w.currentPrimary(); return p != nil && removed(p.c.Remove(timeoutCtx(t), "n3")) })

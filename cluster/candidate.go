@@ -31,24 +31,26 @@ type candidate struct {
 	previous state.Primary // the previous primary
 
 	record state.Failover // the entry for the failover history; filled in step by step
-	// selfFenced is closed once this node has stopped writing and has reported its own database positions. In a
-	// cluster where the archive is a voter, the candidate waits for this before it queries the archive.
+	// selfFenced is closed once this node's databases are read-only and their positions are known. Asking the
+	// archive for its vote must wait until then, because the request can cancel this node's old lease.
 	selfFenced chan struct{}
 	chosen     bool      // the previous primary chose this node in a switchover
 	stopped    time.Time // when writes stopped on the previous primary; zero if unknown
 }
 
-// beginCandidacy records in Raft that this node wants to become primary, which assigns it the next epoch.
-// After a successful call, the local state contains the promotions of all earlier primaries. No candidate
-// with a lower epoch can be promoted any more.
+// beginCandidacy commits a Raft entry that announces this node's attempt to become primary and assigns the
+// attempt a new epoch.
+//
+// After a successful call, this node knows of every earlier primary, and attempts with a lower epoch can no
+// longer succeed.
 func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, error) {
 	// A host that was suspended may still believe that it is the leader.
 	if err := c.Raft.VerifyLeader(ctx); err != nil {
 		return nil, fmt.Errorf("campaign for primary: %w", err)
 	}
-	// The new primary's lease is valid only within the Raft term in which the candidacy is committed. Read the
-	// term before that commit, because another election may raise it right afterward. A term that is too old is
-	// safe: it only makes the lease invalid.
+	// Remember the Raft term, because the new primary's lease must end when another leader is elected. Reading
+	// it after the commit below could wrongly pick up that leader's term. Reading it too early only invalidates
+	// the lease.
 	term := c.Raft.Status().Term
 	elected, was := time.Now(), c.State().Primary
 	epoch, err := c.Apply(ctx, state.Command{Candidacy: &state.Candidacy{Node: c.Self(), Floor: c.floor()}})
@@ -69,13 +71,12 @@ func (c *Cluster) beginCandidacy(ctx context.Context, data Data) (*candidate, er
 	return d, nil
 }
 
-// plan collects the voters' database positions and returns the position from which each database continues.
+// plan asks the voters which commits they have, and chooses each database's starting position for the new
+// primary. If another node would be a better primary, plan tries to transfer Raft leadership to it, and returns
+// errHandedOver on success.
 //
-// If the boolean result is true, a quorum has responded, and no earlier primary can write any more. That holds
-// because a voter responds only after the leases that it granted have expired or were given up.
-//
-// If another node would be a better primary, plan transfers Raft leadership to it and returns errHandedOver. If
-// the transfer fails, plan chooses again without that node.
+// The boolean result reports whether a quorum responded. If so, no earlier primary can still write, because
+// voters respond only after the leases they granted have ended.
 func (d *candidate) plan(ctx context.Context) (targets map[string]promote.Target, answered bool, err error) {
 	answers, err := d.collectPositions(ctx)
 	if err != nil {
@@ -131,13 +132,11 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 	return nodes
 }
 
-// collectPositions requests the voters' database positions until a quorum that includes this node has
-// responded. It then waits a short grace period for the other hosts, which may be further ahead. Finally
-// awaitLastPrimary decides whether to wait longer for the previous primary.
+// collectPositions asks the voters for their database positions. It waits for a quorum that includes this node,
+// and then briefly for the other hosts, which may have newer commits.
 //
-// In a typical failover, only the previous primary is still silent. The other voters delayed their responses
-// until its lease expired, so it has already had time to respond. In that case, the time already spent counts
-// toward the grace period.
+// Often only the failed primary has not responded. It has had the whole election to do so, so its brief wait
+// counts from the first request. See awaitLastPrimary for when it gets longer.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -154,8 +153,8 @@ func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, err
 		pending = slices.DeleteFunc(slices.Clone(d.voters), archivevoter.Is)
 		grace   <-chan time.Time
 		asked   = time.Now()
-		// The wait for slow voters delays the failover, so base it on the configured lease renewal interval.
-		// The interval in force may be longer, because it adapts to slow networks.
+		// gracePeriod is the extra time that slow voters get once a quorum has responded. To keep failover
+		// fast, it does not grow when the cluster adapts its timing to a slow network.
 		gracePeriod = d.c.config.Timing.Renewal / 2
 		timeout     = time.After(d.c.Patience())
 	)
@@ -230,8 +229,9 @@ func (d *candidate) requestPositions(ctx context.Context, node string) (promote.
 	case node == d.c.Self():
 		answer, err := d.c.answerPosition(ctx, request, d.c.SoleVoter())
 		if err == nil {
-			// This node has stopped writing, so signal that the archive may now be queried. This line runs only
-			// once, because a successful request is not repeated.
+			// Asking the archive for its vote can cancel this node's old lease. That is safe now that local
+			// writes have stopped. The channel is closed only once, because the caller stops retrying after a
+			// success.
 			close(d.selfFenced)
 		}
 		return answer, err
@@ -271,8 +271,8 @@ type positionRequest struct {
 type positionResponse struct {
 	promote.Answer
 	Promised uint64 `json:"promised"`
-	// Recovery is set if the voter rejects the candidate because of a quorum-loss recovery ("lsnode recover")
-	// that the candidate took no part in. It describes that recovery.
+	// Recovery is set if the voter rejects the candidate because "lsnode recover" has rebuilt the cluster
+	// without the candidate. It describes that run of the command.
 	Recovery *state.Recovery `json:"recovery,omitempty"`
 }
 

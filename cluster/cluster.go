@@ -53,8 +53,8 @@ type Cluster struct {
 	role    Role     // guarded by mu
 	data    Data     // the argument of Run, nil when Run is not active; guarded by mu
 	current *primary // set while Data.RunPrimary runs; guarded by mu
-	// awaited is set while this node delays its promotion until the previous primary reports its positions.
-	// Guarded by mu.
+	// awaited is non-nil while this node postpones becoming primary to hear from the previous primary, which
+	// may have newer commits. Guarded by mu.
 	awaited *lastPrimaryWait
 	// epochFloor is the epoch that this node's next attempt to become primary must exceed. It rises when a
 	// voter rejects an attempt because the voter has already seen a higher epoch. Guarded by mu.
@@ -148,8 +148,8 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		// A restarted member must check that no other process uses its node ID before it votes. A new node has
-		// a new ID, so it may vote immediately.
+		// This node is new, so no other process can be using its ID. It may vote without checking for a
+		// duplicate.
 		c.joining.TakePart()
 		return nil
 	}
@@ -183,8 +183,8 @@ func (c *Cluster) Role() Role {
 	return c.role
 }
 
-// Promised returns the epoch below which this node must not accept or acknowledge anything. The node raises it
-// before reporting its database positions to a candidate for primary. The promise survives a restart.
+// Promised returns the lowest epoch from which this node may still accept or acknowledge commits. The node
+// raises this limit during an election, to shut out earlier primaries. The limit survives a restart.
 func (c *Cluster) Promised() uint64 { return c.voter.Promised() }
 
 // Heard records that the primary with the given ID was just heard from.
@@ -236,8 +236,9 @@ func (c *Cluster) currentTerm() (*primary, error) {
 	return c.current, nil
 }
 
-// setRole changes this node's role and announces it by gossip. It logs the change and calls Config.Observe if
-// the role differs from the old one. For RoleFollower it always does so, because the primary may have changed.
+// setRole sets this node's role and announces it by gossip. It also logs the role and calls Config.Observe,
+// unless the role is unchanged. The follower role is logged and reported every time, because the primary may be
+// a different node.
 func (c *Cluster) setRole(role Role, epoch uint64, reason string) {
 	c.mu.Lock()
 	old := c.role

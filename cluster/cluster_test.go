@@ -42,9 +42,8 @@ type node struct {
 	configure func(*cluster.Config) // adjusts the configuration at each start
 	origin    cluster.Origin        // passed to Bootstrap
 	log       logtest.Log
-	// referee, if set, is this node's private checker of the rule that only one node writes at a time. By
-	// default all nodes share one checker. Tests set this field while the node runs as a separate cluster with
-	// its own primary.
+	// referee, if set, replaces the shared checker that fails the test when two nodes write at once. Tests set
+	// it when they split this node off into its own cluster, where a second primary is expected.
 	referee *referee
 	archive *memArchive // nil if the node has no archive
 
@@ -75,9 +74,10 @@ var stableTiming = cluster.Timing{
 
 var hosts atomic.Uint32
 
-// newHost returns a loopback address derived from the process ID and a counter, so that concurrent tests
-// are unlikely to share it. Outgoing connections do not use it as their source, so a port on it is still
-// free when a node restarts.
+// newHost returns a loopback address that concurrent tests are unlikely to share.
+//
+// On 127.0.0.1, an outgoing connection could take a node's port as its source port while the node restarts. A
+// separate address avoids that.
 func newHost() string {
 	pid := os.Getpid()
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid>>8%250, pid%256, 1+hosts.Add(1)%250)
@@ -160,8 +160,8 @@ func (n *node) kill() {
 	n.stop()
 }
 
-// stop closes the node's network without notice and waits for Run to return. Unlike after kill, the node no
-// longer counts as writable.
+// stop disconnects the node without warning its peers, and waits for Run to return. To simulate a crash that
+// leaves the databases writable, use kill.
 func (n *node) stop() {
 	if n.c == nil {
 		return

@@ -9,28 +9,27 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// AddDatabase adds a database to the cluster's list of replicated databases. The change is committed in Raft on
-// return.
+// AddDatabase registers a database for replication, and returns once Raft has committed the change. To do only
+// that, pass epoch zero.
 //
-// With epoch zero, it does nothing more. A primary passes its own epoch to also declare that the database
-// starts out empty in that epoch. Any commits to it from earlier epochs are then no longer part of the
-// cluster's history. A node that was down during the election may still have such commits.
-//
-// The declaration is skipped if the epoch already has a starting position for the database. If a later primary
-// has taken over, the error wraps ErrStaleEpoch.
+// A primary can pass its own epoch to declare that the database starts out empty. The cluster then disregards
+// any older commits that other nodes still have. A starting position that is already recorded for the epoch
+// stays unchanged. If another primary has taken over, the error wraps ErrStaleEpoch.
 func (c *Cluster) AddDatabase(ctx context.Context, name string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch}})
 }
 
-// BeginDatabase registers a database like [Cluster.AddDatabase], and also records the file name that the
-// database has on every node. The epoch must be that of this node's term as primary.
+// BeginDatabase is like [Cluster.AddDatabase], but also records the name of the database's file, which is the
+// same on every node. The caller must be the primary and pass its own epoch.
 func (c *Cluster) BeginDatabase(ctx context.Context, name, file string, epoch uint64) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, Epoch: epoch, File: file}})
 }
 
-// NameFile records the file name that a database has on every node. The change is committed in Raft on return.
-// NameFile does not add the database to the cluster's list of replicated databases. However, a leader that runs
-// an older version treats the request as [Cluster.AddDatabase] and ignores the file name.
+// NameFile records the name of a database's file, which is the same on every node. It returns once Raft has
+// committed the change.
+//
+// A Raft leader that runs an older lsnode mistakes this request for [Cluster.AddDatabase], and registers the
+// database instead.
 func (c *Cluster) NameFile(ctx context.Context, name, file string) error {
 	return c.Propose(ctx, state.Command{AddDatabase: &state.AddDatabase{Name: name, File: file}})
 }
@@ -59,10 +58,12 @@ func (c *Cluster) RecordQuarantined(ctx context.Context, q state.Quarantined) er
 	return c.Propose(ctx, state.Command{Quarantined: &q})
 }
 
-// BeginTask records that this primary starts an attempt at a task, which is a command that runs once per
-// cluster. The change is committed on return. The error wraps state.ErrTaskBusy if the task is running, has
-// already succeeded, or conflicts with another running task. BeginTask also fails if a reachable member
-// runs a version without tasks, because that member would exit on reading the Raft log entry.
+// BeginTask records in Raft that this primary is about to run a task, which is a command that runs once per
+// cluster. The error wraps state.ErrTaskBusy if the task is running, has already succeeded, or conflicts with a
+// running task.
+//
+// Older versions of lsnode exit on reading such a Raft entry, so BeginTask fails if a reachable member is too
+// old.
 func (c *Cluster) BeginTask(ctx context.Context, t state.Task) error {
 	if err := c.AllKnow(ctx, methodTasks, "does not support run-once tasks"); err != nil {
 		return fmt.Errorf("start task %s: %w", t.ID, err)

@@ -33,11 +33,13 @@ type Config struct {
 	// Token is the cluster's shared secret. It defaults to the token in the data directory. Bootstrap generates
 	// one if there is none.
 	Token secure.Token
-	// Rekeyed, if set, is called whenever the accepted tokens change, before this node confirms the change to
-	// the cluster. The first token is the one that this node authenticates with.
+	// Rekeyed, if set, is called at each step of replacing the cluster's secret token. It receives all tokens
+	// that this node now accepts from other nodes, starting with the one that this node uses itself. This node
+	// reports the step as done only after the call returns.
 	Rekeyed func(tokens []secure.Token)
-	// CloseIdle, if set, closes the idle connections that were opened with [Cluster.Dial], so that they are
-	// redialed with the new token. It is called repeatedly during a token rotation.
+	// CloseIdle, if set, closes the idle connections that were opened with [Cluster.Dial]. While the cluster's
+	// secret token is being replaced, it is called repeatedly, to close connections that use the old token as
+	// they become idle.
 	CloseIdle func()
 	// Restartable lists the [Cluster.Dial] protocols whose connections may be closed at any time, because their
 	// clients reconnect and resume. Optional.
@@ -57,19 +59,21 @@ type Config struct {
 	// Priority decides which of several equally up-to-date nodes becomes primary. The higher value wins.
 	// Regardless of priority, a node with free disk space is preferred to one with a full disk. Default 0.
 	Priority int
-	// NoPromote advertises to the other nodes that this node declines to be primary. If it is set,
-	// [Data.NoPromote] should return true as well. Default false.
+	// NoPromote tells the other nodes that this node declines to be primary. It does not enforce that: the
+	// caller must also make its implementation of [Data.NoPromote] return true. Default false.
 	NoPromote bool
-	// Witness makes a new member a voter without databases, so its [Data] must have none. An existing witness
-	// stays a witness without this setting. [Open] rejects the setting for an existing member that is not a
-	// witness. Default false.
-	Witness bool
-	// Lease, if set, is told until when this node may write as primary. It is called in order with each new
-	// deadline, which is a CLOCK_BOOTTIME reading. It is called with locks held and must not block. Adding or
-	// removing a voter can change the deadline, and such an operation waits for the call to return.
+	// Witness makes a new node join as a witness, which votes but stores no databases. The [Data] passed to Run
+	// must then have no databases. Default false.
 	//
-	// If this node is the only voter, no other node can become primary. The deadline is then the largest
-	// Duration, and stays so when the node stops being primary.
+	// The choice is permanent. Clearing the field does not convert a witness, and [Open] fails if it is set for
+	// an ordinary member.
+	Witness bool
+	// Lease, if set, receives each new deadline for this node's writes as primary, as a CLOCK_BOOTTIME reading.
+	// Calls arrive in order. The function must not block, because it runs with locks held, and changes to the
+	// set of voters wait for it.
+	//
+	// If this node is the only voter, no other node can take over, so the deadline is the largest Duration.
+	// This holds even after the node steps down.
 	Lease func(epoch uint64, deadline time.Duration)
 	// LeaseTiming is like Lease, but also receives the lease duration and margin from which the deadline was
 	// computed. Optional.

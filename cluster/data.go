@@ -13,37 +13,37 @@ import (
 // time, and neither runs while the node is a candidate. The other methods may be called concurrently at any
 // time.
 type Data interface {
-	// Positions reports how far this node's databases have come, for a candidate that wants to become primary
-	// in the given epoch. From the start of the call, this node must not log, apply or acknowledge commits from
-	// earlier epochs. The cluster has already recorded the new epoch on disk; see [Cluster.Promised].
+	// Positions returns each database's last durable position, for the election of the given epoch's primary.
+	// It counts only commits that belong to the given history of primaries, and omits databases that have none.
+	// It need not delete the other commits; see [state.Line.Cut].
 	//
-	// For each database, the result has the last durable position that is on the given timeline; see
-	// [state.Line.Cut]. Later commits that are not on the timeline may stay in the local log. A database with
-	// no position on the timeline is omitted. The call is repeated if a response is lost.
+	// From the start of the call, this node must not log, apply or acknowledge commits from earlier epochs.
+	// [Cluster.Promised] preserves that limit across restarts.
+	//
+	// The call is repeated if its response is lost.
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
 	// Advance brings each database to its target position before this node becomes primary. It fetches missing
-	// commits from the nodes that have them. It quarantines (sets aside) local commits that are not part of the
-	// cluster's history, the line argument.
+	// commits from other nodes, and sets aside local commits that the cluster has discarded.
 	//
-	// On success, the transaction log and the database files are durably at the target positions, and the files
-	// still reject writes. Advance returns the position at which each database starts the new term.
+	// On success, it returns the positions reached. The transaction log and the database files are then
+	// durable, and the files are still read-only.
 	Advance(ctx context.Context, epoch uint64, line state.Line,
 		targets map[string]promote.Target) (map[string]state.Position, error)
 
-	// RunPrimary runs this node's term as primary. It logs the start of the epoch, opens the databases to
-	// writers, and captures and ships commits. It writes only while the lease is valid.
+	// RunPrimary acts as primary until ctx is done or it decides to resign. It logs the start of the epoch,
+	// lets applications write while the lease is valid, and replicates their commits.
 	//
-	// When ctx is done, it stops immediately and fences all databases (makes them read-only). It returns nil
-	// once no write transaction can start on any of them. An error means that some databases may still be
-	// writable. It may return nil earlier to resign. A sole voter ([Cluster.SoleVoter]) leaves its databases
-	// writable and also returns nil.
+	// When ctx is done, it must immediately make all databases read-only, unless this node is the only voter
+	// ([Cluster.SoleVoter]). It returns an error if it cannot ensure that writes have stopped.
 	RunPrimary(ctx context.Context, r PrimaryTerm) error
 
-	// Handover is called for a switchover while RunPrimary is running. It locks out writers, waiting only a
-	// limited time for them, ships the remaining commits, waits until they are durable on the target, and
-	// fences the databases. If it returns nil, nothing more is written in this term and RunPrimary's context is
-	// canceled. If it returns an error, writers are admitted again.
+	// Handover prepares a running primary for a switchover to the given node. It stops writes, waits until that
+	// node has every commit on disk, and leaves the databases read-only. Transactions in progress get a limited
+	// time to finish.
+	//
+	// After success, this primary must write nothing more, and the cluster cancels [Data.RunPrimary]. After an
+	// error, writes resume.
 	Handover(ctx context.Context, target string) error
 
 	// Follow replicates from the primary of one term until ctx is done. If it returns earlier, the cluster
@@ -54,12 +54,11 @@ type Data interface {
 	// durable on it, and it keeps up with the shipped commits. The member may be this node.
 	CaughtUp(node string) bool
 
-	// Expect helps nodes that are only slightly behind to satisfy CaughtUp.
+	// Expect makes the primary wait for the given nodes, in addition to a quorum, before it acknowledges a
+	// commit. Otherwise, under steady writes, a slightly slower node would never count as caught up. Nodes that
+	// are far behind are not waited for.
 	//
-	// Normally the primary acknowledges a commit as soon as a quorum has it. Under steady writes, a slightly
-	// slower node would therefore always lack the newest acknowledged commit. Until release is called, the
-	// primary also waits for the given nodes. It ignores those that are far behind, which would stall
-	// acknowledgments. Release may be called more than once.
+	// The returned function cancels the effect, and may be called more than once.
 	Expect(nodes []string) (release func())
 
 	// NoPromote reports whether this node currently declines to be primary.
@@ -91,11 +90,11 @@ type PrimaryTerm struct {
 	// Voters returns the voters whose acknowledgments of commits count toward a quorum. The ok result is false
 	// once another node may be primary. From then on no acknowledgment counts.
 	Voters func() (ids []string, ok bool)
-	// Abandon ends this primary's term and stops renewing its lease, even if databases are still writable. It
-	// does so only if another voter can take over, and reports whether it did. Abandon may be nil.
+	// Abandon makes this primary step down without first making its databases read-only, for use when a disk
+	// fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be nil.
 	//
-	// Call it if a failing or hung disk prevents making the databases read-only. That task then falls to the
-	// guard, a separate watchdog process. The other nodes wait for the lease to expire before they take over.
+	// A separate watchdog process then has to stop the writes, and the other nodes wait for the lease to
+	// expire.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -111,10 +110,11 @@ type FollowerTerm struct {
 	// yet. It is also empty if the cluster state still names this node as primary, since a node cannot follow
 	// itself. While it is empty, the databases stay read-only.
 	Primary string
-	// Line is the cluster's history: the sequence of primaries up to the current one, and the database
-	// positions at which each took over. Local commits outside that history have diverged. Line is empty while
-	// it is unknown. Apart from that, successive calls of [Data.Follow] receive the same history or a newer
-	// one.
+	// Line lists the cluster's primaries so far, with the database positions at which each took over. Local
+	// commits outside this history have diverged.
+	//
+	// Line is empty if the history is not known yet. A nonempty history is never older than one passed to an
+	// earlier [Data.Follow] call.
 	Line state.Line
 }
 
@@ -124,11 +124,10 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is returned by [Data.Advance] if this node cannot become primary because another node does not
-// serve the commits that it needs.
+// SourceError is the error from [Data.Advance] when this node cannot fetch missing commits from another node.
 //
-// A node opens its databases only once it is primary or follows one. A node that starts during an election may
-// therefore have commits that it cannot serve yet. The cluster then tries to make that node primary instead.
+// A node that starts during an election cannot send commits until it follows a primary or becomes one. The
+// cluster therefore responds to this error by trying to make the node with the commits primary.
 type SourceError struct {
 	Node string // ID of the node that has the commits that this node lacks
 	Err  error  // why the source node did not serve the commits

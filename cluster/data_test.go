@@ -215,9 +215,8 @@ func (m *memData) handleLog(_ context.Context, _ string, body []byte) (any, erro
 	return slices.Clone(m.disk.logs[db]), nil
 }
 
-// fetch replaces the local log of db with another node's log, without any trailing commits that are off the
-// given timeline. It fails if this node has already supported a candidate with a higher epoch than the given
-// one.
+// fetch replaces the local log of db with another node's log, minus any commits that a failover has discarded.
+// It fails if this node has already taken part in an election for a later epoch.
 func (m *memData) fetch(ctx context.Context, from, db string, epoch uint64, line state.Line) error {
 	var log []state.Position
 	if err := m.c.Call(ctx, from, "test.log", db, &log); err != nil {
@@ -339,9 +338,8 @@ func (m *memData) RunPrimary(ctx context.Context, r cluster.PrimaryTerm) error {
 	return m.fence(r)
 }
 
-// fence simulates making the databases read-only at the end of a term as primary. It normally succeeds. It
-// fails if the node is simulating a crash, has other voters, and has not already blocked writes for a
-// switchover. The test then treats the node as a writer until its lease expires.
+// fence simulates making the databases read-only when a primary steps down. During a simulated crash it can
+// fail, and the node then counts as a writer until its lease expires.
 func (m *memData) fence(r cluster.PrimaryTerm) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -460,9 +458,8 @@ func (m *memData) push(ctx context.Context, target string) error {
 	return nil
 }
 
-// Follow only checks that the cluster's timeline never goes backward. Its newest epoch must be at least as high
-// as in earlier calls on this node, even across restarts. Commits reach this fake through the primary's RPCs
-// instead.
+// Follow replicates nothing, because the fake primary pushes its commits by RPC. It checks that the history of
+// primaries that it receives never goes backward, even across restarts.
 func (m *memData) Follow(ctx context.Context, term cluster.FollowerTerm) error {
 	m.disk.mu.Lock()
 	newest := term.Line.Newest()
@@ -489,8 +486,8 @@ func (m *memData) CaughtUp(node string) bool {
 	return ok
 }
 
-// Expect normally makes the primary wait for the given nodes, so that they catch up. This fake needs no such
-// wait, because it sends every commit to all nodes before acknowledging it.
+// Expect does nothing. This fake sends each commit to all nodes before acknowledging it, so slow nodes need no
+// help to catch up.
 func (m *memData) Expect([]string) (release func()) { return func() {} }
 
 func (m *memData) NoPromote() bool {

@@ -7,9 +7,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/joining"
 )
 
-// After "lsnode recover", an election that involves a node of an older version is postponed, so that excluded
-// nodes can be notified first. The postponement must end after joining.NoticeTime. A node that returns much
-// later must get a new postponement.
+// TestElectionDelayIsBounded checks that a node cannot postpone elections for longer than joining.NoticeTime in
+// a row. After a long break, the time limit starts over.
 func TestElectionDelayIsBounded(t *testing.T) {
 	var d delays
 	start := time.Now()

@@ -32,10 +32,11 @@
 //   - A witness is a voter without databases. It votes and grants leases, but never counts as a replica and is
 //     never primary: if Raft elects it, it transfers leadership. It becomes a voter only when every other voter
 //     has all the acknowledged commits (package reconfig).
-//   - A candidate may not have heard from the last primary during that primary's term, for example because of a
-//     restart. It then also waits for that primary's positions, for up to a few seconds. If the quorum depends
-//     on a witness, it waits until that primary returns or an operator removes it (lastprimary.go).
-//   - No node campaigns against a primary whose lease may still be renewed, unless Raft's own timeouts expire.
+//   - A candidate that never saw the last primary at work, for example after a restart, also waits for that
+//     primary's positions. Normally it waits at most a few seconds. If the quorum depends on a witness, it
+//     waits until that primary returns or an operator removes it (lastprimary.go).
+//   - Nodes do not try to replace a primary that can still renew its lease. The exceptions are a switchover and
+//     the expiry of Raft's own timeouts.
 //   - Voters change one at a time, and only while the primary holds the lease, so the quorums of two
 //     consecutive candidates always overlap.
 //   - A restarting member first asks the others whether another process has its identity. Until then, it
@@ -44,9 +45,10 @@
 //     switchover requests positions. Any other Raft leader tries to transfer leadership to one of them.
 //   - Among nodes that are started with the same configuration, only the one that collects the durable votes of
 //     a majority bootstraps the cluster. Each node has one vote.
-//   - A node reports an epoch as fenced, or closed to writes, in two cases. Either [Data] has ended the term
-//     without an error, or a quorum responded to the epoch's candidate and that candidate never became primary.
-//     If the node dies or hangs, its watchdog process can report in its place ([Spokesman]).
+//   - A node tells the voters that an epoch's writes have ended only when that is certain. For a primary, this
+//     means that [Data.RunPrimary] has returned without an error. For a candidate, it means that a quorum
+//     responded and the candidate then gave up. If a node dies or hangs, its watchdog process can send the
+//     notice instead ([Spokesman]).
 //
 // An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask each
 // other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are

@@ -30,21 +30,24 @@ type ArchivedRecovery = joining.ArchivedRecovery
 // moved that voter to a cluster that excludes this node.
 var errRecoveredVoter = errors.New("it belongs to a cluster that was recovered without this node")
 
-// CheckRecovery ends this node's term as primary if "lsnode recover" on another node has replaced this cluster.
-// The archiving code calls it when the archive turns out to belong to such a recovered cluster.
+// CheckRecovery checks whether an operator has given this cluster up for lost and started a new one with
+// "lsnode recover". If so, and if this node is primary, it steps down. The archiver calls CheckRecovery on
+// finding that another cluster has taken over the archive.
 func (c *Cluster) CheckRecovery(ctx context.Context) {
 	if t, err := c.currentTerm(); err == nil && c.joining.CheckRecovery(ctx) {
 		t.finish(member.ErrDropped)
 	}
 }
 
-// MissedRecovery reports whether this node has no primary and knows that "lsnode recover" on another node has
-// continued the cluster without it.
+// MissedRecovery reports whether this node is stranded: it has no primary, and it knows that an operator has
+// rebuilt the cluster from another node with "lsnode recover".
 func (c *Cluster) MissedRecovery() bool { return c.joining.Missed() }
 
-// rejectDropped refuses to support a candidate for primary that "lsnode recover" has dropped from this cluster.
-// For such a candidate, it returns either a rejection to send or an error. For any other candidate, it returns
-// nil, nil.
+// rejectDropped keeps this voter from helping to elect a node that "lsnode recover" has removed from the
+// cluster. It returns nil, nil for any other candidate.
+//
+// Normally it returns a rejection, which can abort the candidate's election. If a candidate of an older version
+// keeps trying for too long, it returns an error, which only withholds this vote.
 func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionResponse, error) {
 	last := c.State().LastRecovery()
 	switch {
@@ -53,24 +56,22 @@ func (c *Cluster) rejectDropped(from string, r positionRequest) (*positionRespon
 	case r.Recovered != nil || !c.Dropped(from) || c.IsVoter(from):
 		return nil, nil
 	case c.delayed.within(from, time.Now()):
-		// The candidate was dropped by "lsnode recover" but runs an older version. The only rejection it
-		// understands is "I have seen a higher epoch", after which it retries above that epoch. Revealing this
-		// cluster's real epoch would let the candidate overtake it, so report just one more than the
-		// candidate's epoch. The candidate keeps retrying until this cluster's primary tells it that it was
-		// dropped.
+		// The candidate is no longer a member, but its version is too old to understand that answer. Stall its
+		// election by claiming to have seen a slightly higher epoch, until the primary tells it to rejoin.
+		//
+		// Do not reveal the real epoch: the candidate would retry with a higher one and outrank the real
+		// primary.
 		return &positionResponse{Promised: r.Epoch + 1}, nil
 	}
-	// The candidate was dropped by "lsnode recover", but it has kept campaigning for longer than it takes to
-	// learn that. So its cluster is probably still alive, and must not be left without a primary forever. A
-	// rejection would abort the election. Return an ordinary error instead, so that the candidate can win
-	// without this voter.
+	// This candidate was removed by "lsnode recover", but it keeps trying, so its old cluster is probably still
+	// alive and needs a primary. Stop blocking its election. An error only withholds this node's vote.
 	return nil, fmt.Errorf("report positions in epoch %d: %w", r.Epoch, member.ErrDropped)
 }
 
-// checkRecovered checks a voter's response for signs that "lsnode recover" has rebuilt the cluster without this
-// node. If so, the response must not count, and checkRecovered returns an error. If that error wraps
-// [promise.ErrPromised], this node must abort its attempt to become primary. Otherwise it may continue with the
-// remaining voters.
+// checkRecovered returns an error if a voter's response suggests that "lsnode recover" has rebuilt the cluster
+// without this node. Such a response must not count.
+//
+// If this node must also abort its election, the error wraps [promise.ErrPromised].
 func (d *candidate) checkRecovered(ctx context.Context, node string, answer positionResponse) error {
 	c := d.c
 	var end bool
@@ -78,10 +79,9 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	case answer.Recovery != nil:
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
-		// The voter's epoch is so high that "lsnode recover" must have rebuilt the cluster without this node.
-		// The voter runs an older version, so its response lacks the details that this node needs to rejoin. If
-		// this node's own cluster has had an outage, abort the election for a limited time. That gives the
-		// rebuilt cluster's primary time to tell this node to rejoin.
+		// A huge jump in the voter's epoch suggests that "lsnode recover" has rebuilt the cluster without this
+		// node. That is plausible only if this node has seen an outage. In that case, hold off elections for a
+		// while, so that the new cluster's primary can tell this node how to rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:
 		return nil
@@ -92,10 +92,11 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 	return fmt.Errorf("query node %s: %w", c.NameOf(node), errRecoveredVoter)
 }
 
-// delays limits how long elections are postponed after "lsnode recover" has rebuilt the cluster without some of
-// its nodes. Older versions cannot report or detect such a recovery during an election. An election that
-// involves an older node is therefore postponed, so that the excluded nodes can be notified first. The time is
-// tracked per node. The zero value is ready to use, and it is safe for concurrent use.
+// delays tracks, per node, how long elections have been postponed, so that they are not postponed forever. The
+// zero value is ready to use, and it is safe for concurrent use.
+//
+// A node that "lsnode recover" has removed may try to become primary. If old versions of lsnode are involved,
+// its election is postponed to leave time for telling it of the removal.
 type delays struct {
 	mu     sync.Mutex
 	byNode map[string]delay // guarded by mu
@@ -104,9 +105,9 @@ type delays struct {
 // delay holds the times of the first and the latest attempt in a series of election attempts.
 type delay struct{ first, last time.Time }
 
-// within reports whether an election that involves the given node may be postponed once more. The first call
-// for a node starts a period of [joining.NoticeTime], during which the result is true. If there are no calls
-// for that node for longer than NoticeTime, the next call starts a new period.
+// within reports whether less than [joining.NoticeTime] has passed since the first call for the given node.
+// Callers postpone an election only during that period. A gap of more than NoticeTime between calls starts a
+// new period.
 func (d *delays) within(node string, now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

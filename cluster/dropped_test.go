@@ -83,12 +83,12 @@ func startTogether(old []*node) (terms []int) {
 	return terms
 }
 
-// Nodes that "lsnode recover" has excluded must not elect their own primary, even if they are a quorum of the
-// old cluster. The test recovers one of three nodes and then starts the other two together. Both must rejoin
-// the recovered node's cluster.
+// Nodes that "lsnode recover" has removed must not elect their own primary, even if they are a quorum of the
+// old cluster. The test recovers one of three nodes and then starts the other two together. Both must join the
+// recovered node.
 //
-// The test then stops the recovered node until another node is primary. On restart, the recovered node must
-// follow that primary, although its Raft snapshot still lists the primary as excluded.
+// Finally, the test forces a failover and restarts the recovered node. It must follow the new primary, although
+// its outdated Raft snapshot lists that node as removed.
 func TestDroppedNodesReturnTogether(t *testing.T) {
 	t.Parallel()
 	w, recovered, old := splitByRecovery(t, nil)
@@ -105,9 +105,10 @@ func TestDroppedNodesReturnTogether(t *testing.T) {
 	})
 }
 
-// Nodes that a quorum-loss recovery excluded can learn of that recovery from the archive. The test recovers one
-// of three nodes and then stops it. The other two must not elect a primary, even after a restart with the
-// archive unreachable. A second recovery, on one of those two, must get a higher epoch than the first.
+// Nodes must learn from the archive that "lsnode recover" has rebuilt the cluster without them, so that they do
+// not elect a second primary. They must remember this even if they restart while the archive is unreachable.
+//
+// If one of them is then recovered as well, it must get a higher epoch than the first recovered node.
 func TestDroppedNodesLearnFromArchive(t *testing.T) {
 	t.Parallel()
 	var archived atomic.Pointer[cluster.ArchivedRecovery] // nil: the archive is unreachable

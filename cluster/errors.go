@@ -5,8 +5,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Errors that callers can test with [errors.Is]. Packages member and state document them. They also match when
-// another node returns them by RPC, except for ErrUpgrade, ErrNoToken, ErrTokenRefused and ErrNotFresh.
+// Errors that callers can test with [errors.Is]. Each is documented where it is defined. ErrUpgrade,
+// ErrNoToken, ErrTokenRefused and ErrNotFresh match only local errors. The others also match errors received by
+// RPC.
 var (
 	ErrNoPrimary    = member.ErrNoPrimary
 	ErrUnknownNode  = member.ErrUnknownNode

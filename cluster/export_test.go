@@ -12,6 +12,6 @@ func (c *Cluster) ForgetInRaft(ctx context.Context, id string) error {
 	return c.Raft.Remove(ctx, id, since)
 }
 
-// Followed reports whether this node has granted the current primary a lease renewal since that primary was
-// promoted.
+// Followed reports whether this process has seen the current primary at work. A lease renewal after the
+// primary's promotion counts as proof.
 func (c *Cluster) Followed() bool { return c.contacts.Followed(c.State().Primary) }

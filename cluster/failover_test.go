@@ -102,8 +102,8 @@ func TestLeaseLost(t *testing.T) {
 		})
 	}
 	w.eventually(old.name+" is not primary any more", func() bool { return old.c.Role() != cluster.RolePrimary })
-	// The two followers ignore lease requests from other nodes, so the old primary cannot reach a quorum. A
-	// follower still can: it grants its own request locally, and the old primary provides the second grant.
+	// The old primary cannot get a lease, because both followers ignore incoming lease requests. Either
+	// follower can get one, by counting its own vote and the old primary's.
 	next := w.primary()
 	if next == old {
 		t.Errorf("%s holds a lease without any promise but its own", old.name)
@@ -111,9 +111,8 @@ func TestLeaseLost(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestReelectedGoesOn checks a primary that loses Raft leadership and wins it back before it has finished
-// stepping down. The node must become primary again, in a new epoch. A node that steps down normally passes
-// leadership on, but here that could pick a node that is far behind.
+// TestReelectedGoesOn makes a primary lose Raft leadership and win it back while it is still stepping down. The
+// node must become primary again, in a new epoch, instead of passing leadership on.
 func TestReelectedGoesOn(t *testing.T) {
 	if os.Getenv("LSNODE_LONG") != "1" {
 		t.Skip("it may take minutes until both were elected in turn: LSNODE_LONG=1")
@@ -177,14 +176,14 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 	w.checkAcked(next)
 }
 
-// TestSourceLeads checks that a candidate that cannot fetch missing commits passes Raft leadership to the node
-// that has them. Two of three nodes always fail to become primary, with a SourceError that names the third.
-// Most of their failures must be followed by an attempt of the third node.
+// TestSourceLeads checks that a node that cannot fetch missing commits passes Raft leadership to the node that
+// has them. The test makes two of three nodes fail in this way. They must usually hand over to the third node
+// rather than to each other.
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	// Let the last node be the one that has the commits. A leadership transfer without a target prefers the
-	// first nodes, so with one of those the test could pass by accident.
+	// Use the last node as the source of the missing commits. Raft favors the first nodes when it picks a new
+	// leader by itself, which could make the test pass by accident.
 	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {

@@ -49,8 +49,8 @@ type founders struct {
 // startNode opens a node at a free address, and bootstraps or joins as Cluster.Found decides. The begun
 // result is true if the node was chosen to bootstrap.
 func (f *founders) startNode(ctx context.Context, name string) (c *cluster.Cluster, begun bool, err error) {
-	// The code below finds a free port and releases it until the node listens there. A separate IP address
-	// keeps other nodes from taking the port in between.
+	// Find a free port by opening and closing a listener. Give the node its own IP address, so that other nodes
+	// cannot take the port before this one listens on it.
 	host := newHost()
 	listener, err := net.Listen("tcp", host+":0")
 	if err != nil {

@@ -81,8 +81,8 @@ func (c *Cluster) Join(ctx context.Context, peers []string) error {
 // node dropped it from the cluster. Otherwise it returns nil.
 func (c *Cluster) RejoinPeers() []string { return c.rejoinPeers }
 
-// LivedThrough reports whether this node's cluster is known to have had a primary from the given time until
-// now. Interruptions of up to a minute are ignored.
+// LivedThrough reports whether this node knows that its cluster has been working ever since the given time.
+// Gaps of up to a minute without a primary are tolerated.
 func (c *Cluster) LivedThrough(at time.Time) bool { return c.joining.LivedThrough(at) }
 
 // Origin describes the earlier cluster that a new cluster continues. The zero value creates an entirely new

@@ -11,18 +11,19 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// lastPrimaryWait describes this node's wait, before it becomes primary, for the previous primary to report its
-// database positions.
+// lastPrimaryWait describes an election that is on hold until the previous primary reports which commits it
+// has.
 type lastPrimaryWait struct {
 	node string // the last primary's ID
-	// indefinite is true if the wait for the previous primary has no timeout, because only that node may have
-	// the newest commits.
+	// indefinite is true if the election waits for the previous primary with no timeout. That node might have
+	// the only copy of the newest commits.
 	indefinite bool
 	cancel     context.CancelFunc
 }
 
-// Awaits returns the previous primary's ID if this node cannot become primary until that node returns. This
-// happens when only the previous primary may have the newest commits. Otherwise Awaits returns "".
+// Awaits returns the ID of the previous primary if this node's election is blocked until that primary is back
+// online, or "" otherwise. An election blocks if the previous primary might have the only copy of the newest
+// commits.
 func (c *Cluster) Awaits() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,16 +51,15 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 	c.Notify()
 }
 
-// awaitLastPrimary waits for the previous primary's database positions and adds them to answers. The wait is
-// needed if this process never saw that primary in office, for example because this host restarted first after
-// a power failure. It is skipped if that primary is no longer a voter.
+// awaitLastPrimary gives the previous primary more time to report its database positions, and returns the
+// responses with its report added. After a power failure, for example, that node may have the newest commits
+// but boot more slowly. There is no wait if this process saw it act as primary, or if it is no longer a voter.
 //
-// If a quorum of voters with databases has responded, the wait is short: it ends at the latest
-// [member.StartTogether] after Open. The previous primary needed a quorum to write, and any two quorums
-// overlap. So one of these voters was in contact with it for as long as it wrote.
+// If a quorum of nodes with databases has responded, one of them was replicating from the previous primary, so
+// little can be missing. The wait then ends at most [member.StartTogether] after Open.
 //
-// If the quorum depends on a witness, the voter in the overlap may be that witness, which stores no data. The
-// previous primary may then be the only node with its newest commits, so the wait has no timeout.
+// If the quorum needs a witness, which stores no databases, any number of commits could be missing. The wait
+// then has no timeout.
 func (d *candidate) awaitLastPrimary(ctx context.Context, results <-chan positionResult,
 	answers []promote.Answer) ([]promote.Answer, error) {
 	last, c := d.previous.Node, d.c

@@ -11,12 +11,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/promote"
 )
 
-// Remove asks the primary to remove the member with the given name or ID. The change is committed on return.
-// The primary itself cannot be removed (ErrIsPrimary). The error wraps ErrNotCaughtUp if the remaining voters
-// could lose acknowledged commits.
+// Remove removes the member with the given name or ID, and returns once the change is committed. It returns
+// ErrIsPrimary for the current primary, and ErrNotCaughtUp if the removal could lose acknowledged commits.
 //
-// An election may be waiting for the previous primary to return. Removing that member lets the election proceed
-// without it.
+// An election can be stuck waiting for a dead former primary that might have the newest commits. Removing that
+// node unblocks the election.
 func (c *Cluster) Remove(ctx context.Context, node string) error {
 	n, ok := c.State().Find(node)
 	if !ok {
@@ -52,9 +51,10 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	return nil
 }
 
-// addSuccessorVoter makes another member a voter, so that this node, the sole voter, can leave. The primary
-// normally avoids having exactly two voters, because the failure of either would stop writes. It tolerates two
-// voters until the returned function is called.
+// addSuccessorVoter makes another member a voter, so that this node, the only voter, can leave.
+//
+// The cluster normally avoids having exactly two voters, because losing either one would stop writes. That rule
+// is suspended until the caller calls the returned function.
 func (c *Cluster) addSuccessorVoter(ctx context.Context) (done func(), err error) {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -101,9 +101,9 @@ func (c *Cluster) removeMember(ctx context.Context, r member.IDRequest) (member.
 	}
 	term, err := c.currentTerm()
 	if err != nil {
-		// Only a primary can remove a member, and this node is not primary yet. Its promotion may be waiting
-		// for the very node that is being removed, the previous primary. If so, stop waiting, so that the
-		// removal can succeed when the caller retries.
+		// This node is not primary yet, so it cannot remove a member. Its election may be stuck waiting to hear
+		// from that very member, which might have newer commits. End any such wait, so that a retry can
+		// succeed.
 		c.stopAwaiting(r.ID)
 		return member.Empty{}, err
 	}

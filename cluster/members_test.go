@@ -45,9 +45,11 @@ func TestSoleVoterRestarts(t *testing.T) {
 	w.checkAcked(n)
 }
 
-// TestBootstrapGoesOn checks that Bootstrap can re-create an earlier cluster, as after a restore from the
-// archive. The new cluster must keep the earlier ID and databases. Its epochs must jump far ahead, so that none
-// is reused. This must hold even if the first bootstrap attempt failed partway.
+// TestBootstrapGoesOn checks that Bootstrap can re-create a cluster with its old ID and databases, as after a
+// restore from the archive. The epoch must jump far ahead, past any epochs that the old cluster used but never
+// archived.
+//
+// The test also runs after a first Bootstrap call that failed partway.
 func TestBootstrapGoesOn(t *testing.T) {
 	t.Parallel()
 	want := cluster.Origin{ID: identity.NewID(), Epoch: 7, Databases: []string{"app", "log"}}
@@ -105,8 +107,8 @@ func TestSecondVoterComesWithThird(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestReplicaPromisesNothing checks that a member configured as a non-voter receives no lease renewals. It
-// becomes a voter after a restart without that setting.
+// TestReplicaPromisesNothing checks that the primary sends no lease renewals to a member that is configured not
+// to vote. When restarted without that setting, the member must become a voter.
 func TestReplicaPromisesNothing(t *testing.T) {
 	t.Parallel()
 	w, n1 := startOne(t)

@@ -16,8 +16,8 @@ const (
 	methodRemove     = "cluster.remove"     // removes a member; other nodes forward it to the leader
 	methodSwitchover = "cluster.switchover" // requests a switchover; other nodes forward it to the leader
 	methodTasks      = "cluster.tasks"      // succeeds if the node's version supports tasks (commands that run once per cluster)
-	// methodSent succeeds if the node's version understands the Raft entries that record how far changed rows
-	// have been delivered.
+	// methodSent is the RPC that tests whether a node is new enough to store the progress of change data
+	// capture.
 	methodSent    = "cluster.sent"
 	methodRemoved = "cluster.removed" // sent by the leader to notify a node that it was removed
 )
@@ -52,8 +52,8 @@ func (c *Cluster) registerVoterHandlers() {
 				return renewResponse{}, err
 			}
 			c.contacts.Hear(from, time.Now())
-			// Remember that this process has seen the sender acting as primary. Candidates request leases too,
-			// so first check that the cluster state names the sender as primary of this epoch.
+			// If this lease request comes from the current primary, remember having seen that primary at work.
+			// The request could also come from a node that is not promoted yet.
 			if was := c.State().Primary; was.Node == from && was.Epoch == r.Epoch {
 				c.contacts.Follow(was)
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// pausedTransferInterval is how often a Raft leader tries to transfer leadership when it may not become primary
-// itself because an operator has paused failover.
+// pausedTransferInterval is the time between attempts to hand Raft leadership to a node that is allowed to be
+// primary while failover is paused.
 const pausedTransferInterval = time.Second
 
 // Pause disables automatic failover until [Cluster.Resume]. Meanwhile only the last primary can be promoted,
@@ -37,9 +37,11 @@ func (c *Cluster) setPause(ctx context.Context, p *state.Pause) error {
 	return nil
 }
 
-// leadWhilePaused runs while this node is the Raft leader but may not become primary because failover is
-// paused. It transfers leadership to the switchover target or the last primary as soon as one responds. It
-// returns after the transfer, when the pause no longer blocks this node, or when ctx is done.
+// leadWhilePaused runs on a Raft leader that is barred from becoming primary because an operator has paused
+// failover. It keeps trying to hand leadership to a node that is allowed: the target of a pending switchover,
+// or the last primary.
+//
+// It returns when it succeeds, when this node is no longer barred, or when ctx is done.
 func (c *Cluster) leadWhilePaused(ctx context.Context, epoch uint64) error {
 	s := c.State()
 	c.setRole(RoleFenced, epoch, "paused: only "+c.NameOf(s.Primary.Node)+" may be primary")

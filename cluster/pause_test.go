@@ -36,8 +36,8 @@ func TestPause(t *testing.T) {
 	heir.kill()
 	w.eventually("another node leads", func() bool {
 		for _, n := range w.others(heir) {
-			// Wait until another node has won the Raft election and has declined to become primary because
-			// failover is paused. Such a node shows a higher epoch but stays read-only.
+			// Wait until another node has won the Raft election but stays read-only because failover is paused.
+			// Every new Raft leader raises the epoch before it checks for a pause.
 			if n.c.Leader() == n.id && n.c.Role() == cluster.RoleFenced && n.c.State().Epoch > before {
 				return true
 			}

@@ -47,8 +47,8 @@ type primary struct {
 	voters       *reconfig.Voters
 	finish       context.CancelCauseFunc // ends this node's term as primary
 	stopRenewing context.CancelFunc      // stops renewing the lease
-	// archive lets this primary use the archive as the third voter of a two-host cluster, to renew its lease
-	// and store commits.
+	// archive lets the primary of a two-host cluster keep working while its follower is down, by writing the
+	// lease and new commits to object storage.
 	archive *reconfig.ArchiveSession
 }
 
@@ -71,9 +71,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	ctx, finish := context.WithCancelCause(ctx)
 	t.voters.Within(ctx)
 	t.finish = finish
-	// When RunPrimary is canceled, it makes the databases read-only unless this node is the only voter. That
-	// decision must not race with the addition of a voter. RunPrimary therefore gets its own context, which the
-	// goroutine below cancels only when that race is ruled out.
+	// Give RunPrimary its own context, so that its cancellation can be delayed while a voter is being added. On
+	// cancellation, RunPrimary checks whether this node is the only voter, and the answer must be final.
 	dataCtx, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var switched *switchRequest
 	var wg sync.WaitGroup
@@ -83,10 +82,9 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 			t.c.adaptive.Deposed(delay)
 		}
 		if t.c.SoleVoter() {
-			// A sole voter leaves its databases writable when its term ends. That is unsafe if voters are just
-			// being added: one of them could become primary, and two nodes would accept writes. Wait for any
-			// such change to finish, so that RunPrimary sees the new voters and makes the databases read-only.
-			// No new change can start, because ctx is done.
+			// A sole voter leaves its databases writable when it steps down. If another voter is just being
+			// added, that could result in two writers. Settle blocks until any such change is complete, and no
+			// new change can start now that ctx is done.
 			defer t.voters.Settle()()
 		}
 		end(context.Cause(ctx))
@@ -122,8 +120,8 @@ func (t *primary) run(ctx context.Context, start map[string]state.Position) (_ *
 	return switched, context.Cause(ctx), err
 }
 
-// abandon ends the term and gives up the lease if another voting host is reachable and willing to take
-// over. It reports whether it did. It implements [PrimaryTerm].Abandon.
+// abandon implements [PrimaryTerm].Abandon. It looks for another voting host that is willing to take over. If
+// it finds one, it ends this node's term as primary, gives up the lease and returns true.
 func (t *primary) abandon(ctx context.Context) bool {
 	for _, v := range t.c.VotingHosts() {
 		if v != t.c.Self() && t.keeper.Fresh(v) && t.c.succession.Willing(ctx, v) {
@@ -165,8 +163,8 @@ func (t *primary) handover(ctx context.Context, s *switchRequest) error {
 	return nil
 }
 
-// GoBeyond raises the cluster's epoch counter to at least epoch and ends this term, so that the next term
-// has a higher epoch. It always returns an error. It implements [joining.Primary].
+// GoBeyond implements [joining.Primary]. It makes this primary step down, and ensures that the next primary's
+// epoch exceeds the given one. On success it returns ErrNoPrimary, since the cluster now has no primary.
 func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	if _, err := t.c.Apply(ctx, state.Command{RaiseEpoch: &state.RaiseEpoch{Floor: epoch}}); err != nil {
 		return err
@@ -177,11 +175,11 @@ func (t *primary) GoBeyond(ctx context.Context, epoch uint64) error {
 	return member.ErrNoPrimary
 }
 
-// GoBeyond makes this primary step down, so that the next primary gets a higher epoch than the given one. It is
-// needed if a node outside the cluster has archived commits in the given epoch, which "lsnode recover" can
-// cause. If this node is not primary, GoBeyond does nothing.
+// GoBeyond makes this primary step down, and ensures that the next primary's epoch exceeds the given one. On
+// other nodes it has no effect. It never returns nil: on success it returns ErrNoPrimary.
 //
-// GoBeyond never returns nil. Even on success it returns ErrNoPrimary, because this node is no longer primary.
+// The archiver calls it on finding that the archive has seen a higher epoch. That can happen if "lsnode
+// recover" briefly turned a node into a separate cluster.
 func (c *Cluster) GoBeyond(ctx context.Context, epoch uint64) error {
 	t, err := c.currentTerm()
 	if err != nil {
@@ -196,8 +194,8 @@ func (t *primary) Epoch() uint64 { return t.epoch }
 // Voters implements [joining.Primary].
 func (t *primary) Voters() *reconfig.Voters { return t.voters }
 
-// primaries is an adapter for the joining package. It exposes this node's current term as primary, if any, and
-// the time of its last contact with a primary.
+// primaries implements [joining.Primaries]. It tells the membership code whether this node is primary, and when
+// this node last heard from a primary.
 type primaries struct{ c *Cluster }
 
 // Current returns this node's term as primary, or ErrNoPrimary. It implements [joining.Primaries].

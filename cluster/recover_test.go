@@ -24,9 +24,8 @@ func TestRecoveredBesideAMajority(t *testing.T) {
 	if err := errors.Join(r.GoOnAlone(0), r.Close()); err != nil {
 		t.Fatal(err)
 	}
-	// The recovered node is briefly primary of its own cluster, while the other two nodes have a primary as
-	// well. The test's shared referee would report that as two concurrent writers, so give this node a separate
-	// referee.
+	// The test fails if two nodes write at once, but the recovered node will briefly be primary of a separate
+	// cluster. Give it its own checker for that rule.
 	alone.referee = newReferee(t)
 	alone.start()
 	w.eventually("it hears of the others", func() bool {

@@ -16,9 +16,8 @@ import (
 type renewRequest struct {
 	Epoch uint64        `json:"epoch"`
 	Lease time.Duration `json:"lease"`
-	// Shorter is true if the primary accepts a shorter lease than it requested. Older binaries do not set it.
-	// They ignore the duration in the response, so a voter must either grant them the full requested duration
-	// or refuse.
+	// Shorter is true if the voter is allowed to grant a shorter lease than requested. An older primary leaves
+	// it false, because it treats every grant as being for the full duration.
 	Shorter bool `json:"shorter,omitempty"`
 }
 
@@ -32,15 +31,14 @@ type renewResponse struct {
 // would not count toward a quorum.
 var errReplica = errors.New("a read replica does not grant leases")
 
-// openVoter loads this node's voting state from disk: the highest epoch that it has supported, and the longest
-// lease that it may have granted. It also creates the controller that adapts the lease duration.
+// openVoter loads from disk what this node must remember in order to grant leases safely after a restart. It
+// also creates the controller that adapts the lease duration to the network.
 func (c *Cluster) openVoter() (err error) {
 	if c.voter, err = promise.OpenVoter(c.config.DataDir, c.config.Timing.Timing); err != nil {
 		return err
 	}
-	// The cluster adapts its lease duration to network delays, and a node that has just started does not know
-	// the current value. Use the duration stored on disk until the Raft state or a request from the primary
-	// provides it.
+	// The lease duration adapts to network delays, and this node does not know the cluster's current setting
+	// yet. Start with the duration saved on disk.
 	c.AdoptLease(c.voter.Record())
 	c.adaptive = adaptive.New(c.Member, adaptive.Config{Timing: c.config.Timing, Quiet: c.config.TimingQuiet,
 		Voter: c.voter, Logger: c.logger})
@@ -56,13 +54,13 @@ func (c *Cluster) newKeeper(epoch uint64) *promise.Keeper {
 	return k
 }
 
-// renew returns a function that asks one node to renew this primary's lease for the given epoch. The function
-// handles a request to this node locally, and calls other nodes by RPC. It skips read replicas that are not
-// voters, since there may be many.
+// renew returns a function that asks a given node to renew this primary's lease. For a node that is configured
+// not to vote, and is not a voter now, the function fails without sending a request. There may be many such
+// nodes.
 func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	return func(ctx context.Context, node string, length time.Duration) (time.Duration, error) {
-		// Cap the requested lease at the duration that this node has recorded on disk. After a restart, the
-		// node waits only for that duration before it assumes that its old lease has expired.
+		// Do not request a longer lease than this node would wait out after a restart. Otherwise it could help
+		// elect a new primary while its own old lease is still valid.
 		length = c.voter.Limit(length)
 		switch {
 		case node == c.Self():
@@ -79,10 +77,9 @@ func (c *Cluster) renew(epoch uint64) promise.RenewFunc {
 	}
 }
 
-// grant handles a primary's request to renew its lease, and returns the duration that this voter grants. That
-// may be less than requested. It is limited by this node's timing setting, and by the duration that this node
-// would wait after a restart for its grants to expire. A primary of an older version cannot handle a shortened
-// lease, so it gets an error instead.
+// grant handles a primary's request to renew its lease, and returns the duration granted. If the request
+// exceeds this voter's limits, grant shortens the lease. An older primary would not notice the shortening, so
+// it gets an error instead.
 func (c *Cluster) grant(r renewRequest) (time.Duration, error) {
 	longest := c.config.Timing.At(lease.LevelWAN).Lease
 	if r.Lease > longest && !r.Shorter {

@@ -7,15 +7,14 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// A voter grants a shorter lease than requested if the request exceeds its limits. One limit is its timing
-// setting, and the other is a maximum stored on its disk. A primary of an older version would not notice that
-// its lease was shortened, so the voter must reject its request instead.
+// TestGrant checks that a voter shortens a requested lease that exceeds the voter's limits. An older primary
+// would not notice the shortening, so it must get an error instead.
 func TestGrant(t *testing.T) {
 	short, long := lease.LevelLAN.Timing().Lease, lease.LevelWAN.Timing().Lease
 	for _, test := range []struct {
 		timing Timing
-		// recorded is the lease duration expected in the second round of requests. By then the voter has had
-		// the chance to raise its on-disk limit for leases.
+		// recorded is the lease that the voter must grant after it has had a chance to save a longer maximum
+		// lease to disk.
 		recorded time.Duration
 	}{{TimingAuto(), long}, {TimingLAN(), short}} {
 		c, err := Open(t.Context(), Config{DataDir: t.TempDir(), Name: "n1", Timing: test.timing})

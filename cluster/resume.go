@@ -11,14 +11,13 @@ import (
 // [state.ResumeDatabase] command.
 const methodResume = "cluster.resume"
 
-// ResumeDatabase records in Raft the position at which this primary takes over a database. Normally the
-// promotion records that position; this call covers a database that the promotion left out. The primary calls
-// it before it first writes to the database's transaction log. It does nothing if the position does not fit the
-// cluster's timeline; see [state.Line.Resumable].
+// ResumeDatabase records in Raft the position at which this primary took over a database that its election did
+// not cover. Call it before first writing to the database's transaction log. It does nothing unless
+// [state.Line.Resumable] accepts the position.
 //
-// A node of an older version would exit on reading this Raft entry, so nothing is recorded unless every member
-// understands it. That is safe. At worst, a replica that is offline for this primary's whole term later
-// mistakes valid commits for diverged ones and quarantines them.
+// Older versions exit on reading this Raft entry, so it is skipped unless every member supports it. Without the
+// entry, the database's earlier commits later look as if a failover had discarded them. At worst, a replica
+// that misses this primary's whole term quarantines them needlessly.
 func (c *Cluster) ResumeDatabase(ctx context.Context, name string, epoch uint64, from state.Position) error {
 	if !c.State().Line().Resumable(name, epoch, from) {
 		return nil

@@ -36,12 +36,12 @@ type RoleChange struct {
 	Reason    string // human-readable
 }
 
-// Run runs this node's roles, one at a time, until ctx is done or the node cannot continue as a member. In the
-// second case it returns [ErrRemoved], [ErrDropped], [ErrTwin] or [ErrUpgrade]. Run must be called only once.
+// Run takes part in the cluster, as follower, candidate or primary, until ctx is done. It must be called only
+// once. If this node cannot remain a member, Run stops early with [ErrRemoved], [ErrDropped], [ErrTwin] or
+// [ErrUpgrade].
 //
-// On return the node has given up its role and its lease. Its databases reject writes, unless it is the sole
-// voter or making them read-only failed. Run returns the error from such a failure, but the errors above take
-// precedence.
+// Before returning, Run gives up the lease and makes the databases read-only. If that fails, it returns the
+// failure, unless it has one of the errors above. The databases of a sole voter stay writable.
 func (c *Cluster) Run(ctx context.Context, data Data) error {
 	if c.Fresh() {
 		return errors.New("run cluster: the data directory does not belong to a cluster yet; bootstrap or join first")
@@ -99,8 +99,8 @@ func (c *Cluster) runRole(ctx context.Context, data Data) error {
 	case c.Raft.IsLeader():
 		return c.lead(ctx, data)
 	case c.SoleVoter():
-		// This node is the only voter, so no other node can become primary. The databases can stay writable
-		// while it waits for Raft to elect it.
+		// Wait for Raft to elect this node. No other voter exists to become primary, so the databases can stay
+		// writable meanwhile.
 		c.setRole(RoleCandidate, 0, "the only voter is waiting for Raft")
 		if err := c.Raft.StandAlone(); err != nil {
 			return err
@@ -192,8 +192,8 @@ func (c *Cluster) lead(ctx context.Context, data Data) error {
 	if err != nil {
 		return c.ignoreIfCanceled(ctx, err)
 	}
-	// An operator may have paused failover, which can forbid this node's promotion. Check that only now,
-	// because beginCandidacy has committed a Raft entry and so brought the local state up to date.
+	// An operator may have paused failover. This check must come after beginCandidacy, which brings the local
+	// copy of the cluster state up to date.
 	if !c.State().MayBePrimary(c.Self()) {
 		return c.leadWhilePaused(ctx, d.epoch)
 	}
@@ -289,21 +289,18 @@ func (c *Cluster) promote(ctx context.Context, d *candidate, k *promise.Keeper,
 	return nil, fmt.Errorf("commit term %d: %w", d.epoch, member.ErrStaleEpoch)
 }
 
-// afterTerm runs when this node has stopped being primary. It tells the voters that writes have stopped, so
-// that they need not wait for the lease to expire. It skips that notice if err is not nil, because the
-// databases may then still be writable.
+// afterTerm helps another node take over once this node has stopped being primary. Normally it tells the voters
+// that writes have stopped, so that they need not wait out the lease, and passes on Raft leadership.
 //
-// It then transfers Raft leadership to the switchover target, if there is one, or else to any other voter.
-// Without a switchover, this node stays leader in two cases: Raft has re-elected it meanwhile, or "lsnode
-// recover" on another node has made this cluster obsolete.
+// A non-nil err means that the databases may still be writable, so the voters are not told.
 func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchRequest, err error) error {
 	target := ""
 	if switched != nil {
 		target = switched.target
 	}
 	if err != nil {
-		// The databases may still be writable, so do not tell the voters that writes have stopped. All voters,
-		// including this node, wait for the lease to expire.
+		// The databases may still be writable, so no new primary may start until the lease expires. Make this
+		// node's voter wait that long. The other voters do so by default.
 		c.voter.Deposed()
 	} else {
 		last := succession.TermEnd{Reason: state.CauseFenced}
@@ -320,12 +317,11 @@ func (c *Cluster) afterTerm(ctx context.Context, epoch uint64, switched *switchR
 		}
 		return errors.Join(err, transferErr)
 	}
-	// If this node lost Raft leadership and has already won it again, it stays leader and tries to become
-	// primary again. A transfer could pick a node that is far behind, for example because its host was
-	// suspended.
+	// If this node lost Raft leadership but has already won it back, keep it. Passing leadership on could pick
+	// a node that is far behind.
 	reelected := errors.Is(context.Cause(ctx), errLeadershipLost)
-	// Do not transfer leadership if "lsnode recover" on another node has replaced this cluster. A new leader
-	// might not know of the recovery, and could become primary of the obsolete cluster.
+	// Pass on Raft leadership, but not if an operator has abandoned this cluster by running "lsnode recover"
+	// elsewhere. The next leader might not know that, and would become a second primary.
 	if c.Raft.IsLeader() && !reelected && len(c.Voters()) > 1 && !c.joining.Replaced() {
 		if transferErr := c.transfer(context.WithoutCancel(ctx), ""); transferErr != nil {
 			c.logger.Info("keep leading", "reason", transferErr)
@@ -367,8 +363,8 @@ func (c *Cluster) transfer(ctx context.Context, target string) error {
 	return nil
 }
 
-// awaitLeadershipLoss waits briefly after a transfer until this node is no longer the leader, so that it
-// does not compete with the node it chose.
+// awaitLeadershipLoss waits briefly for a transfer of Raft leadership to take effect. Otherwise this node might
+// still see itself as leader and try to become primary again.
 func (c *Cluster) awaitLeadershipLoss(ctx context.Context) error {
 	timer := time.NewTimer(c.Timing().Raft)
 	defer timer.Stop()

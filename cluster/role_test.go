@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TestNoTermByOldHistory checks that followerTerm returns the zero value while Raft is replaying its log
-// after a start. An outdated history of primaries would make the node's newest commits appear diverged.
+// TestNoTermByOldHistory checks that a restarted node follows no primary until it has replayed its Raft log.
+// With only part of the cluster's history, the node could mistake its newest commits for diverged ones.
 func TestNoTermByOldHistory(t *testing.T) {
 	id, err := identity.Load(t.TempDir())
 	if err != nil {

@@ -330,9 +330,9 @@ func TestLeftBehind(t *testing.T) {
 	w.eventually("it follows", func() bool { return away.c.Role() == cluster.RoleFollower && !away.c.Refused() })
 }
 
-// confirmArchive stands in for the archiver during token rotations. Some phases of a rotation cannot finish
-// until the archiver confirms them, and confirmArchive does so until ctx is done. The held argument names one
-// phase whose confirmation is delayed until the release channel is closed.
+// confirmArchive stands in for the archiver until ctx is done. A token rotation waits for the archive to be
+// updated for the new token, and confirmArchive reports that work as done. In the given phase, it first waits
+// for the channel to be closed.
 func confirmArchive(ctx context.Context, c *cluster.Cluster, held state.RotationPhase, release <-chan struct{}) {
 	for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
 		r := c.State().Rotation()
@@ -363,9 +363,9 @@ func TestRotationSurvivesKills(t *testing.T) {
 		if phase == state.RotationUse {
 			victim = third
 		}
-		// A token rotation advances through several phases. Stall it in the phase under test, so that the kill
-		// happens there. The first phase waits for every node, so stopping one node stalls it. The later phases
-		// wait for the archiver, whose response the test holds back.
+		// Stall the token rotation in the phase under test, so that a node can be killed during that phase.
+		// Stopping a node stalls the first phase. For the later phases, the test delays a confirmation that
+		// they wait for.
 		if phase == state.RotationAccept {
 			third.kill()
 		}

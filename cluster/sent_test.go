@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// NoteSent writes a kind of Raft entry that would make a node of an older version exit. In a two-node cluster,
-// the call must fail while the follower runs such a version or its version is unknown. Once the follower is
-// upgraded, the call must succeed and the entry must reach the follower.
+// TestNoteSentAfterUpgrade checks that the progress of change data capture is stored in Raft only once every
+// node is known to support it. An older node would exit on reading such an entry.
 func TestNoteSentAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
@@ -36,7 +35,7 @@ func TestNoteSentAfterUpgrade(t *testing.T) {
 	if err := note("a"); err == nil || !strings.Contains(err.Error(), "lsnode remove n2") {
 		t.Fatalf("noted while it isn't known what n2 runs: %v", err)
 	}
-	// Simulate upgrading n2: it now confirms that it understands the new kind of Raft entry.
+	// Simulate upgrading n2, so that it passes the primary's version check.
 	answers(nil)
 	if err := note("a"); err != nil || first.c.State().Sent[key] != "a" {
 		t.Fatalf("not noted: %v", err)

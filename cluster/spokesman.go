@@ -8,8 +8,8 @@ import (
 // Peer is a node's ID and address, for use by another process on a member's host.
 type Peer = succession.Peer
 
-// Peers returns the other voting hosts whose addresses are known. This node's watchdog process needs them if
-// the node dies or hangs: it then tells these hosts that the node has stopped writing.
+// Peers returns the other voting hosts whose addresses are known. If this node dies or hangs, its watchdog
+// process tells those hosts that writes have stopped.
 func (c *Cluster) Peers() []Peer {
 	var peers []Peer
 	for _, id := range c.VotingHosts() {
@@ -20,12 +20,12 @@ func (c *Cluster) Peers() []Peer {
 	return peers
 }
 
-// Spokesman is the RPC client of the guard, a node's watchdog process. It notifies the voters on behalf of a
-// node that has died or hangs. It does not listen on a port.
+// Spokesman is the RPC client with which a watchdog process tells the voters that its dead or hung node has
+// stopped writing. It does not listen on a port.
 type Spokesman = succession.Spokesman
 
-// NewSpokesman returns an RPC client that contacts the voters on behalf of the given node, for example after
-// that node has died. The token is the cluster token from that node's data directory.
+// NewSpokesman returns the RPC client with which a watchdog process reports that the given node has stopped
+// writing. Pass the cluster token from that node's data directory.
 func NewSpokesman(token secure.Token, node string) (*Spokesman, error) {
 	return succession.NewSpokesman(token, node)
 }

@@ -42,11 +42,11 @@ func (s *successorSearch) merit(node string) promote.Merit {
 	return promote.Merit{Full: s.full[node], Priority: s.term.c.State().Nodes[node].Priority}
 }
 
-// choose returns the switchover target. If the caller names a node, choose only checks that this node can take
-// over. Otherwise it picks the best-ranked node that can.
+// choose returns the target of a switchover. If the caller names a target, choose only validates it. Otherwise
+// it picks the best node that can take over.
 //
-// Shortly after an election, the best node may seem to lag only because it has not reported to the new primary
-// yet. If waitForBest is true, choose then fails instead of picking a worse node, and the caller retries.
+// Right after an election, the best node may seem to lag only because it has not reported yet. With waitForBest
+// set, choose fails rather than pick a worse node, so that the caller can retry.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()
@@ -81,9 +81,9 @@ func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error
 	return "", errors.Join(errs...)
 }
 
-// check returns an error if the given node should not take over as primary. The node must be eligible. A node
-// with a full disk is accepted only if there is no alternative with free space. Keeping the current primary is
-// such an alternative, unless that primary is leaving.
+// check returns an error if the given node should not take over as primary. A node with a full disk is rejected
+// if a node with free space could be primary instead. The current primary counts as such a node, unless it is
+// stopping or leaving the cluster.
 func (s *successorSearch) check(node string, voters []string) error {
 	c := s.term.c
 	if err := s.term.checkEligible(node, voters); err != nil {

@@ -6,9 +6,9 @@ import (
 )
 
 // TransferPrimary is like [Cluster.Switchover] to the node with the given ID, but also works if this primary is
-// the only voter. A two-host cluster often has only one voter, because with two the failure of either host
-// would stop writes. TransferPrimary then makes the target a second voter for the switchover. The new primary
-// later takes away this node's vote.
+// the only voter, as is common with two hosts. In that case it first makes the target a voter.
+//
+// The new primary later becomes the only voter, because a cluster with two voters stops if either one fails.
 func (c *Cluster) TransferPrimary(ctx context.Context, id string) error {
 	if !c.SoleVoter() {
 		return c.Switchover(ctx, id)

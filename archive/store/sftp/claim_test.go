@@ -11,9 +11,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/sshserver"
 )
 
-// storeWithHeldClaim opens two stores on one directory and leaves the second store in the middle of a write to
-// key. That store has uploaded its temporary files and holds the object's lock. The results are the first
-// store, the second store's lock, and the directory.
+// storeWithHeldClaim simulates another writer that has uploaded new content for key and still holds the lock on
+// it. It returns a store to test, the other writer's lock, and the directory that both use.
 func storeWithHeldClaim(t *testing.T, key string) (*Store, *claim, string) {
 	t.Helper()
 	if testing.Short() {

@@ -37,8 +37,8 @@ func TestPollCost(t *testing.T) {
 		}
 	}
 	trail, end := restore.NewTrail(restore.NewSource(open(t, options(server, root)), "app")), old
-	// The update helper adds one segment file to the archive for each argument, which is the segment's number
-	// of commits. It then polls once and returns the number of bytes that the server sent.
+	// The update helper adds archive files with the given numbers of commits, and polls once. It returns how
+	// many bytes the server sent for that poll.
 	update := func(lengths ...int) (transferred int64) {
 		t.Helper()
 		for _, n := range lengths {

@@ -43,9 +43,11 @@ func (d *fakeDir) add(name string) {
 	}
 }
 
-// The listing of an unchanged large directory is served from the cache, but new files are seen immediately. The
-// test adds several files within one second. It also simulates a server that never sets the directory's
-// modification time.
+// TestTails checks that the cache of directory listings avoids rereading an unchanged directory, yet never
+// hides a new file.
+//
+// The cache relies on the directory's modification time, which has a resolution of one second. The test
+// therefore adds several files per second, and also simulates a server that never updates that time.
 func TestTails(t *testing.T) {
 	for _, frozen := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,9 +16,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Store wraps another store and caches on disk the byte ranges that callers read to the end with [Store.Get].
-// It is only suitable for objects that are never replaced. It is safe for concurrent use, but only one process
-// may use a cache directory at a time.
+// Store wraps another store and caches downloads on disk. A download is cached once the caller has read all the
+// bytes that it requested from [Store.Get].
+//
+// Use Store only for objects that are never replaced. It is safe for concurrent use, but only one process may
+// use a cache directory at a time.
 type Store struct {
 	store.Store
 	dir string
