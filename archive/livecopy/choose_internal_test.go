@@ -8,8 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A poll of the archive may miss the commits of the last few seconds. Those seconds must count as replication
-// lag, even if the replica has everything that the poll found.
+// If a poll of the archive cannot vouch for the last four seconds, the replica must report four seconds of lag.
 func TestUnconfirmedPoll(t *testing.T) {
 	now, head := time.Now(), restore.Head{Position: walstream.Position{Epoch: 1, TXID: 5, Checksum: 7}}
 	answers := []answer{{began: now, head: head}, {began: now, head: head, unconfirmed: 4 * time.Second}}

@@ -58,8 +58,8 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// A restarted follower catches up from a merged segment if the original segments were deleted while it was
-// stopped. It does a full restore only if no segment holds a transaction that it needs.
+// A replica that was stopped for a while catches up from a merged segment if the original segments are gone. If
+// a needed transaction is missing from all segments, the entire database is downloaded.
 func TestFollowAfterAbsence(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")
@@ -195,7 +195,7 @@ func TestFollowFaults(t *testing.T) {
 	}
 }
 
-// A follower can switch between two archive destinations, and needs only one of them to be reachable.
+// A replica that is updated from two archive stores stays current while either store is reachable.
 func TestFollowTwoPlaces(t *testing.T) {
 	one, two := store.NewMemory(nil), store.NewMemory(nil)
 	w := newWorld(t, one)
@@ -316,7 +316,7 @@ func TestFollowReplaced(t *testing.T) {
 	follow(t, path, w.places()...).waitForNewest(w)
 }
 
-// A second process that is refused during the initial download leaves the first one's state directory intact.
+// If two processes try to create the same replica, the second fails without deleting the first one's lock file.
 func TestRefusedBeforeReplicaExists(t *testing.T) {
 	path, log := filepath.Join(t.TempDir(), "copy.db"), slog.New(slog.DiscardHandler)
 	first, err := openLive(t.Context(), path, log)

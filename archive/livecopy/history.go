@@ -18,11 +18,11 @@ const (
 	historyVersion = 1
 )
 
-// history records which cluster and epoch the replica's commits come from. The replica's position alone cannot
-// tell two clusters apart.
+// history records which cluster and epoch the replica's commits come from. It is needed because a position
+// contains no cluster ID.
 //
-// The record is saved before a replica is created, and again whenever it changes. A replica created by an older
-// lsnode version has no record. It gets one from the first archive that it follows successfully.
+// It is saved before a replica is created, and whenever it changes. Replicas from older lsnode versions lack it
+// until they first follow an archive successfully.
 type history struct {
 	Version int `json:"version"`
 	// These four fields describe the newest epoch that the replica has followed: its cluster, its number, when
@@ -31,9 +31,8 @@ type history struct {
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// Reached is a position that the replica has reached in its current epoch. The replica's exact position is
-	// saved less promptly, so after a crash it may still show an earlier epoch. Without Reached, an outdated
-	// archive from that earlier epoch could look newer than the replica.
+	// Reached is a position that the replica has had in its current epoch. After a crash, it keeps the replica
+	// from being mistaken for an earlier epoch's and then updated from an outdated archive.
 	Reached walstream.Position `json:"reached"`
 	// Fingerprints are set only if the replica follows a Litestream backup. They describe a few of the backup's
 	// files, so that a later poll can tell whether the backup was replaced by a different one.
@@ -67,11 +66,11 @@ func (l *live) head() restore.Head {
 	}
 }
 
-// recordHistory durably records that the replica follows the cluster and epoch of the given archive state. Most
-// calls change nothing and write nothing.
+// recordHistory durably records that the replica follows the cluster and epoch of head. It writes nothing if
+// the record is unchanged.
 //
-// The recorded epoch normally never decreases. To lift that rule, the caller passes true when the replica is
-// new or has moved to an unrelated archive, such as another cluster's.
+// The recorded epoch can decrease only if the boolean argument is true. Pass true for a new replica, or one
+// that moves to an unrelated archive.
 func (l *live) recordHistory(head restore.Head, switched bool) error {
 	h, m := l.history, head.Manifest
 	if switched || m.Epoch >= h.Epoch {

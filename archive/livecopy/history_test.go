@@ -128,9 +128,9 @@ func TestFollowAfterTakeover(t *testing.T) {
 	}
 }
 
-// If two archive destinations hold diverging histories, the replica follows the history with the higher epoch,
-// even if that epoch has no commit yet. A restarted follower does not switch back when it can reach only the
-// destination with the lower epoch.
+// If two archive stores hold diverging histories, the replica follows the one with the higher epoch, even if
+// that epoch has no commit yet. It does not switch back after a restart, even if only the other store is
+// reachable.
 func TestFollowTwoHistories(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -176,9 +176,8 @@ func TestFollowTwoHistories(t *testing.T) {
 	}
 }
 
-// If a Litestream backup was deleted and started again, the follower must end up with the new content, even
-// though the new backup's TXID is already past the follower's. If the backup has only grown and been
-// compacted, no full download is needed.
+// If a Litestream backup is recreated with different data, a replica of it must switch to that data. Mere
+// growth and compaction of the backup must not cause a full download.
 func TestFollowLitestreamReinitialized(t *testing.T) {
 	st := store.NewMemory(nil)
 	place := Place{URL: "replica", Open: func(context.Context) (*restore.Source, error) { return restore.NewReplica(st), nil }}

@@ -111,8 +111,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	first.waitForNewest(w)
 	must(t, first.end())
 	w.step()
-	// Insert a row that the cluster will lose in a failover. No later commit changes this table's page, so the
-	// row would wrongly remain in the replica if the follower only applied newer segments.
+	// Insert a row that a failover will discard. No later commit touches its page, so the row disappears only
+	// if the replica really rolls back.
 	w.commit(1, "INSERT INTO note VALUES('lost')")
 	w.archive(layout.LevelRaw, 3)
 	cmd := startFollowerProcess(t, path, archive)
@@ -129,8 +129,8 @@ func TestFollowKilledBeforeALoss(t *testing.T) {
 	w.equals(path)
 }
 
-// A replica never goes back to an older commit, even if its follower is killed and then restarted with only an
-// outdated archive destination.
+// A replica must not go back to an older commit if its process is killed and then restarted against an outdated
+// archive.
 func TestFollowKilledThenAnOldPlace(t *testing.T) {
 	archive, old := t.TempDir(), t.TempDir()
 	st, err := dir.New(archive, nil)

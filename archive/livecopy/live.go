@@ -89,7 +89,8 @@ func openLive(ctx context.Context, path string, log *slog.Logger) (_ *live, err 
 	} else if err != nil && !errors.Is(err, errors.ErrUnsupported) {
 		return nil, errors.Join(err, lock.Close())
 	}
-	// Set l.lock only now: if it is set, close may remove the state directory.
+	// Set l.lock only after the lock is acquired. Otherwise, the cleanup after a failure could delete a state
+	// directory that another process is using.
 	l.lock = lock
 	if err := errors.Join(l.removeFetched(), apply.RemoveLeftovers(path)); err != nil {
 		return nil, err
@@ -177,8 +178,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		}
 	}
 	if l.history.Version != 0 {
-		// Save the record so that it has the current inode number of the replica's state directory. That number
-		// changes when the directory is copied, and a stale number could later be mistaken for another copy.
+		// Save the state directory's current inode number. A later start compares it to detect whether the
+		// directory was copied.
 		if err := l.saveHistory(l.history); err != nil {
 			return err
 		}
@@ -187,8 +188,8 @@ func (l *live) open(ctx context.Context) (err error) {
 		l.log.Info("verifying the replica", "path", l.path, "start", l.replica.Start())
 		return l.verify(ctx)
 	}
-	// Remember the file's current change time and size, so that later checks detect only new modifications by
-	// other processes. Touched stores them as a side effect.
+	// This call remembers the file's current ctime and size, so that later checks detect only new
+	// modifications.
 	if _, err := l.db.Touched(); err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	// unused is true if a slow poll delivered a result between two rounds of polling. The next round uses that
-	// fresh result instead of polling this store again.
+	// The unused field is true if a slow poll finished while the main loop was asleep. The loop then processes
+	// that result before it polls this store again.
 	unused bool
-	// suspect is set if the last poll of this destination failed or was overdue. poller.await then stops
-	// waiting for this destination as soon as another one has answered.
+	// The suspect field is true if the last poll of this archive store failed or timed out. Such a store is not
+	// waited for once another has answered.
 	suspect bool
 
 	// readErr is the error from the last attempt to update the replica from this store. It is cleared when an
@@ -56,10 +56,10 @@ func newPoller(places []Place, timeout time.Duration) *poller {
 	return p
 }
 
-// poll asks the archive store d for the newest state of the database.
+// The poll method asks one archive store for the newest state of the database.
 //
-// A Litestream backup can be deleted and recreated with different data. To detect that, poll compares such a
-// backup with the fingerprints that the replica saved earlier.
+// If the store holds a Litestream backup, the method also checks that it is the backup from which the replica
+// was built.
 func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerprint) (a answer) {
 	a.began = time.Now()
 	if d.trail == nil {
@@ -84,8 +84,8 @@ func (d *destination) poll(ctx context.Context, fingerprints []restore.Fingerpri
 	return a
 }
 
-// start begins a round of polling, with one goroutine for each archive store. It skips a store whose previous
-// poll is still running, or has only just delivered a result that is not used yet.
+// start polls the archive stores in the background. It skips a store whose previous poll is still running, or
+// whose result has not been processed yet.
 func (p *poller) start(ctx context.Context, replica restore.Head) {
 	for _, d := range p.all {
 		if d.polling.IsZero() && !d.unused {

@@ -38,8 +38,8 @@ func (f *Follower) advance(ctx context.Context, l *live, p *poller) (moved bool)
 		// time for the other destinations.
 		d.retryAt = time.Now().Add(time.Since(began))
 	}
-	// Clear the download error of each store that has nothing the replica needs. Otherwise the error could be
-	// reported indefinitely, because only another download from that store would clear it.
+	// Clear old download errors for stores that have nothing new. No download from them is coming, so the
+	// errors would otherwise linger.
 	for _, d := range p.all {
 		if r := d.answer.relate(l.head()); d.answer.ok() && (r == behind || r == same && l.matchesPosition()) &&
 			time.Now().After(d.retryAt) {
@@ -63,9 +63,8 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica's content has the wrong checksum, so download the entire database. This is avoidable if the
-	// archive has newer commits and a checksum to verify them. A crash may merely have left the file ahead of
-	// its recorded position, and applying the newer commits fixes that.
+	// The replica has the wrong checksum, and applying newer commits cannot verifiably fix it. Download the
+	// entire database.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -76,11 +75,11 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 	return err
 }
 
-// applyFrom downloads the changes after the given position from the archive store d, and applies them to the
-// replica.
+// applyFrom updates the replica from archive store d, starting after the given position. A zero position
+// downloads the entire database.
 //
-// A zero position downloads the entire database; the caller can then pass an error to be logged as the reason.
-// The boolean must be true if the replica is moving to an unrelated archive, such as another cluster's.
+// The switching flag must be true if the replica is moving to an unrelated archive. The error argument is only
+// for logging why a full download was needed.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)
@@ -113,9 +112,8 @@ func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at wa
 	return l.recordHistory(head, switching)
 }
 
-// noteCommit records the time of the replica's last commit. That timestamp comes from the primary, whose clock
-// may be ahead of this host's. So noteCommit records the start time of the latest poll instead if that is
-// earlier.
+// noteCommit records the time of the replica's last commit. The primary's clock may run fast, so the time is
+// capped at the moment when this host last polled the store.
 func (f *Follower) noteCommit(at time.Time, d *destination) {
 	if f.committed = at; d.answer.began.Before(at) {
 		f.committed = d.answer.began
@@ -167,9 +165,8 @@ func (f *Follower) download(ctx context.Context, l *live, d *destination, at wal
 	if err != nil || plan.After == 0 || len(l.history.Fingerprints) == 0 {
 		return got, plan, err
 	}
-	// The Litestream backup may have been deleted and recreated since the poll. Its segments have no database
-	// checksum that would reveal this. So check again that it is still the backup from which the replica was
-	// built.
+	// This replica follows a Litestream backup, which has no database checksums. Make sure that nobody replaced
+	// the backup with a different one during the download.
 	continues, err := d.trail.Continues(ctx, l.history.Fingerprints)
 	if err != nil || !continues {
 		return nil, nil, errors.Join(cmp.Or(err, restore.ErrBegunAnew), got.close())

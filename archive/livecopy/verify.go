@@ -32,8 +32,7 @@ func (l *live) scan(ctx context.Context, at walstream.Position) (err error) {
 func (l *live) verify(ctx context.Context) error {
 	l.stopCheckpoints()
 	defer l.startCheckpoints(ctx)
-	// Touched reports whether another process has modified the file since the previous call. Call it here only
-	// to reset that state, because the full scan that follows covers all modifications so far.
+	// Forget the file modifications detected so far, because the full scan below covers them.
 	if _, err := l.db.Touched(); err != nil {
 		return err
 	}
@@ -54,10 +53,8 @@ func (l *live) verify(ctx context.Context) error {
 	return nil
 }
 
-// checkFile returns an error if the path no longer refers to the open replica. If another process has changed
-// the file or its attributes, checkFile verifies the replica's checksum. Even a chmod triggers this, because
-// changes are detected by the file's ctime. Background checkpoints are postponed after such a change until the
-// replica is verified.
+// checkFile returns an error if the replica's file was replaced. If another process has modified the file,
+// checkFile verifies its checksum. Even a chmod counts as a modification, because it changes the ctime.
 func (l *live) checkFile(ctx context.Context) error {
 	if l.db == nil {
 		return nil
@@ -72,17 +69,14 @@ func (l *live) checkFile(ctx context.Context) error {
 	return l.verify(ctx)
 }
 
-// recognizeMoved handles a database file whose device or inode number differs from the recorded one. The file
-// may be the same replica in a new location, or an unrelated database that must not be overwritten.
+// recognizeMoved decides whether a database file with an unexpected device or inode number is still our
+// replica. If so, it returns the replica's recorded position. Otherwise it returns [ErrInTheWay], because an
+// unrelated database must not be overwritten.
 //
-// The file is accepted as the replica if any of these holds:
+// A position must be on record, and one of these must hold:
 //   - Only the device number has changed, as after a remount.
-//   - The directory with the replica's metadata also has a new inode number, which suggests that both were
-//     copied together.
+//   - The replica's state directory was copied too, judging by its new inode number.
 //   - The file's content has the recorded checksum.
-//
-// recognizeMoved then returns the replica's recorded position. It returns [ErrInTheWay] if none of these holds,
-// or if no position is recorded.
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()
 	if at.IsZero() {

@@ -22,9 +22,8 @@ func copyReplica(t *testing.T, path string) string {
 	return filepath.Join(to, filepath.Base(path))
 }
 
-// A replica that was copied together with its state directory can resume, even if its follower was running
-// during the copy. If the replica's file is replaced with a replica of another database, the follower rejects
-// that file and leaves it unchanged.
+// A replica that is copied to a new path, together with its metadata directory, can resume there. A different
+// database that is put in a replica's place is rejected and left unchanged.
 func TestFollowMoved(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := copyReplica(t, replicaOf(t, w, w.places()...))
@@ -34,7 +33,8 @@ func TestFollowMoved(t *testing.T) {
 	if s := f.waitForCurrent(); s.Anew != 0 {
 		t.Errorf("%+v", s)
 	}
-	unclean := copyReplica(t, path) // The follower is still running, so this copy's content may be ahead of its recorded position.
+	// Copy the replica while it is still open, so that the copy looks like the result of a crash.
+	unclean := copyReplica(t, path)
 	must(t, f.end())
 	w.step()
 	follow(t, unclean, w.places()...).waitForNewest(w)

@@ -106,8 +106,8 @@ func (w *world) commit(count int, more ...string) {
 	}
 }
 
-// captureTxn compares the database file with its state after the previous commit, and appends the changed pages
-// to the timeline as a new transaction.
+// captureTxn records the pages that have changed in the database file since the previous call as a new
+// transaction.
 func (w *world) captureTxn() {
 	w.t.Helper()
 	file, err := os.ReadFile(w.path)

@@ -33,8 +33,8 @@ type Collector struct {
 	dir      string
 	pageSize uint32
 	commit   uint32 // Database size in pages after the last added transaction or file.
-	// minCommit is the smallest size, in pages, that the database had during the changes being merged. The
-	// database has truncated any higher pages, so they must not be taken from an older snapshot.
+	// minCommit is the smallest page count that the database had during the collected transactions. Pages
+	// beyond that count were truncated, so their earlier contents are obsolete.
 	minCommit uint32
 	steps     int
 
@@ -167,10 +167,8 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush moves the pages in memory to the temporary file, in ascending order. They normally start a new run (a
-// sorted sequence of pages). If their numbers are all higher than those in the previous run, as in one large
-// transaction, they extend that run instead. A run is not extended if the database has shrunk since the run was
-// written.
+// flush moves the pages in memory to the temporary file, sorted by page number. Where possible, it extends the
+// previous sorted sequence in the file, so that fewer sequences need merging later.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()
@@ -317,8 +315,8 @@ type cursor struct {
 	next  func(dst []byte) (uint32, error)
 }
 
-// step advances to the next page whose number is at most c.limit, and returns false at the end of the
-// input. It reads the skipped pages too, so that an input file is verified in full.
+// step advances to the next page, and returns false at the end of the input. Pages that the database has since
+// truncated are skipped. They are still read, so that the whole input is verified.
 func (c *cursor) step() (bool, error) {
 	for {
 		no, err := c.next(c.data)

@@ -17,8 +17,8 @@ import (
 type Frames struct {
 	header Header
 	unpack *unpacker
-	// shift is used to extend a running CRC by one page without hashing the page again. The extended CRC is
-	// shift.mul(crc) XOR the page's own CRC.
+	// The shift table combines CRCs, so that hashing a page once yields both the page checksum and the file
+	// checksum.
 	shift *shifter
 
 	r       bytes.Reader

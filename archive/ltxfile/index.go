@@ -17,8 +17,8 @@ import (
 type Chunk struct {
 	Offset, Length int64
 	Pages          int
-	// index is the CRC-32C of the entries that the file's index has for this chunk. The decoder uses it to
-	// check that the chunk's page frames match those entries.
+	// The CRC-32C of the LTX page index entries for this byte range. The decoder uses it to check that the
+	// pages it finds match the page index.
 	index uint32
 }
 
@@ -44,8 +44,8 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify checks an LTX file against the checksum in its trailer. The caller passes the [Sums] of everything up
-// to the end of the last page. verify extends them over the rest of the file and returns the result.
+// verify checks an LTX file against the checksum in its trailer. It takes the checksums of the file up to the
+// end of the last page, and returns those of the whole file.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {

@@ -98,7 +98,7 @@ func (f *Reader) finish() error {
 		return err
 	}
 	var sum uint32
-	// The index has at most one chunk, because ReadIndex was given the file size as the chunk size limit.
+	// This loop runs at most once, because ReadIndex was told not to split the file into smaller chunks.
 	for _, c := range index.Chunks {
 		sum = c.index
 	}

@@ -283,9 +283,8 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// Every truncation of a file and every flipped bit must be detectable. Reading a truncated file must fail. A
-// flipped bit must either make the read fail or change the CRC of the file's raw bytes. The CRC is needed
-// because altered data can still decompress to the same page.
+// Reading a truncated file must fail. A flipped bit must either make the read fail or change the CRC that the
+// reader reports for the raw bytes.
 func TestReadTellsEveryDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	for kind, good := range map[string][]byte{

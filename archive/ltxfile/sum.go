@@ -60,8 +60,7 @@ func (s *Sums) addRaw(b []byte) {
 // combine the CRCs of adjacent sections: the first CRC is multiplied by x^(8n), where n is the second
 // section's length in bytes, and XORed with the second CRC. Source: zlib's crc32_combine, by Mark Adler.
 type field struct {
-	// one represents the constant polynomial 1. CRCs store their bits in reversed order, so only the CRC's
-	// highest bit is set.
+	// The polynomial 1. The bits are in reversed order, so this is 1<<31 for a 32-bit CRC.
 	one  uint64
 	poly uint64
 }
@@ -107,9 +106,8 @@ func newShifter(f field, n int64) *shifter {
 	for i := range s {
 		for bit := range 8 {
 			product := f.mul(1<<(8*i+bit), factor)
-			// Table s[i] maps each value of byte i of a CRC to that value multiplied by factor. Build it one
-			// bit at a time. Multiplication distributes over XOR, so the entry for 0b101, for example, is the
-			// entry for 0b100 XOR the entry for 0b001.
+			// Fill in the table entries whose highest set bit is this one. Multiplication distributes over XOR,
+			// so the entry for 0b101, for example, is the entry for 0b100 XOR the entry for 0b001.
 			for b := range 1 << bit {
 				s[i][1<<bit|b] = product ^ s[i][b]
 			}

@@ -20,7 +20,7 @@ type File struct {
 	*Spool
 	Header Header
 	Sum    uint32 // CRC-32C of the file's bytes
-	// Pages is the XOR of the checksums of the file's pages. For a snapshot, this is the database checksum.
+	// The XOR of the checksums of all pages in the file. For a snapshot, this is the database checksum.
 	Pages walstream.Checksum
 }
 

@@ -16,11 +16,10 @@ import (
 // ran "lsnode recover" on one node while other nodes survived, which leaves two separate clusters.
 var ErrOutlived = errors.New("another instance of this cluster owns the archive")
 
-// Expect holds the optional settings for a primary's check that its cluster owns the archive; see
-// [ClaimForEpoch]. The zero value is valid.
+// The Expect type holds optional settings for [ClaimForEpoch]. The zero value is valid.
 type Expect struct {
-	// There should be set if the caller knows that a cluster has used this archive before. A missing
-	// cluster.json file is then an error, instead of a sign that the archive is free to claim.
+	// If true, the caller knows that a cluster has used this archive before. A missing cluster.json is then an
+	// error, instead of a sign that the archive is free to claim.
 	There bool
 	// Fresh is the age after which cluster.json is rewritten even if nothing has changed, because a store's
 	// lifecycle rules may delete old objects. Zero disables these rewrites.
@@ -31,16 +30,14 @@ type Expect struct {
 }
 
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
-// it before it writes to the archive, and passes both its cluster's first epoch and its current epoch.
+// it before writing to the archive.
 //
-// The first epoch reveals whether the cluster has been replaced. A replacement is bootstrapped from the
-// archive, keeps the cluster ID, and records a minimum epoch in cluster.json ([Owner.Floor]). A cluster that
-// started below that minimum is the old one. Its current epoch would not show this, because a recovery from
-// quorum loss can raise the epoch past the minimum.
+// A cluster can be replaced by a new one that is restored from the archive under the same cluster ID. The
+// argument named began, the cluster's very first epoch, tells the two apart; see [Owner.Floor]. The current
+// epoch cannot do that, because "lsnode recover" can raise it in the old cluster too.
 //
 // ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
-// bootstraps from the archive. It also records each new epoch. That write makes a concurrent bootstrap fail if
-// the bootstrap has read the previous cluster.json; see [Owner.Renew].
+// starts a replacement cluster. It also records each new epoch, which makes a concurrent [Owner.Renew] fail.
 //
 // In addition to the errors of Claim, ClaimForEpoch can return these:
 //   - [ErrOutlived], if another cluster with the same ID has taken over the archive.
@@ -81,13 +78,11 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 	return err
 }
 
-// Check verifies that the given cluster owns the archive. The caller identifies itself with its cluster ID and
-// with keys derived from its secret tokens. Check returns a [*ForeignError] unless the ID and one of the keys
-// match cluster.json.
+// Check verifies that the given cluster owns the archive. It returns a [*ForeignError] unless the cluster ID
+// and one of the keys match cluster.json.
 //
-// A cluster can be replaced by a new one that is restored from the archive and has the same ID. The old cluster
-// then gets an error that wraps [ErrOutlived]. Check tells the two apart by the epoch in which the caller's
-// cluster began. Pass zero for that epoch to skip this test.
+// The error wraps [ErrOutlived] if the cluster has been replaced by one restored from the archive. This test
+// needs the epoch in which the caller's cluster began. Pass zero to skip it.
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not yet recorded its address"
@@ -102,16 +97,15 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	return o.check(s, cluster, keys...)
 }
 
-// Known returns the highest epoch that the archive's owner is known to have used or reserved, according to
-// cluster.json. The result is at least 1, because a new cluster may be using epoch 1 before recording it.
+// The Known method returns the highest epoch recorded in cluster.json. The result is at least 1, because a new
+// cluster may use epoch 1 without having recorded it yet.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew hands the archive over to a new cluster that is being restored from it. It records floor in
-// cluster.json as a lower bound for the new cluster's epochs. The old cluster started below that bound, and so
-// can no longer write to the archive.
+// Renew hands the archive over to a new cluster that is being restored from it. The new cluster must use epochs
+// above floor. Later ownership checks reject any cluster that started below floor, which locks out the old one.
 //
-// Two clusters that are restored from one archive must not use the same epochs. Renew therefore fails if
-// cluster.json has changed since the caller read it, or if floor is not above the previous bound.
+// Two restored clusters must not share epochs. Renew therefore fails if cluster.json has changed since it was
+// read, or if floor has not increased.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",
@@ -119,17 +113,16 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 			o.Floor)
 	}
 	next := o
-	// The archive passes to a newly restored cluster. Record the lower bound for its epochs, and forget the
-	// previous cluster's nodes. The new primary records its own nodes later.
+	// Prepare cluster.json for the restored cluster: set the minimum epoch, and forget the old cluster's nodes.
 	next.Floor, next.Members = floor, nil
 	next.Recovered, next.RecoveredAt, next.Refused = 0, time.Time{}, 0
 	return write(ctx, s, o, next)
 }
 
-// Raise sets the minimum epoch in cluster.json to the given value, unless it is already higher.
+// The Raise method increases the minimum epoch in cluster.json to at least the given value. Clusters that
+// started below that epoch then fail their ownership checks.
 //
-// When a cluster is restored from its archive, this minimum locks out the nodes from before the restore. Use
-// Raise to update a copy of the archive that was unreachable at that time.
+// Use it for an archive store that was unreachable when the cluster was restored from another store.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// After a new cluster is bootstrapped from the archive, the old cluster can no longer claim the archive or
-// change its token. The test also checks that the member list in cluster.json survives a token rotation and is
-// cleared by the bootstrap.
+// Once a new cluster is restored from an archive, the old cluster must fail all ownership checks there. The
+// list of nodes stored in the archive survives a token rotation, but is cleared by the restore.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}
@@ -91,9 +90,8 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// If a cluster splits in two, only one part may write to the archive. Here an operator runs "lsnode recover" on
-// one node, which makes it a separate cluster, although the other nodes survive. The other nodes keep the
-// archive if they had a primary at the time of the recovery. Otherwise the recovered node gets it.
+// If "lsnode recover" splits one node off a cluster, only one side may write to the archive. The original
+// cluster wins if it kept working. Otherwise the recovered node wins.
 func TestOneOfTwoParts(t *testing.T) {
 	const alone = 1_000_700 // the epoch in which one node restarts as a separate cluster after "lsnode recover"
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -114,9 +112,8 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		// The original cluster keeps the archive, but it is still in epoch 7. The node that was split off has
-		// already used a much higher epoch there. Each attempt to write in epoch 7 must be told to move past
-		// that epoch.
+		// The original cluster owns the archive, but the recovered node has already used a much higher epoch.
+		// Every claim in epoch 7 must fail with a BeyondError that names that epoch.
 		for range 2 {
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
@@ -136,8 +133,8 @@ func TestOneOfTwoParts(t *testing.T) {
 // try to use the archive. The right to write may change hands at first, but must settle on exactly one of them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	// An operator runs "lsnode recover" on one node, and an hour later on a second node. If lived is true, the
-	// first node is still working as a primary at that point.
+	// Two nodes are recovered an hour apart. Test both with and without the first node still working at the
+	// second recovery. If it is still working, it must win the archive.
 	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
@@ -148,9 +145,8 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					// Two nodes compete for the archive. A BeyondError means that this node has won, but its
-					// epoch must first exceed its rival's. Raise the epoch as a real node would, and count the
-					// attempt as a success.
+					// A BeyondError means that this node owns the archive but needs a higher epoch. Raise the
+					// epoch as a real node would, and count the claim as successful.
 					if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 						epochs[i] = beyond.Epoch + 1
 						err = nil

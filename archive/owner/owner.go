@@ -56,22 +56,21 @@ type Owner struct {
 	// Members lists the cluster's nodes as its primary last recorded them. It is empty if no primary has
 	// recorded them; older lsnode versions do not.
 	Members []Member
-	// Floor separates the epochs of a cluster that was bootstrapped from the archive from those of the old
-	// cluster, which has the same cluster ID. The new cluster uses only epochs above Floor. A cluster whose
-	// first epoch is below Floor may no longer write to the archive. Floor is 0 if there has been no such
-	// bootstrap.
+	// Floor locks out an old cluster after a replacement has been restored from the archive. A cluster that
+	// started in an epoch below Floor may no longer write. The replacement starts above Floor. It is 0 if no
+	// cluster was replaced.
 	Floor uint64
 	// Epoch is the highest epoch in which a primary has verified its ownership of the archive. Each primary
 	// records its epoch here before it archives commits.
 	Epoch uint64
-	// These fields record uses of "lsnode recover", which restarts one node as a cluster of its own after
-	// quorum loss. If other nodes have survived, two clusters then compete for the archive.
+	// These fields settle who owns the archive after "lsnode recover", which restarts one node as a separate
+	// cluster with the same ID.
 	//
-	// Recovered and RecoveredAt are the epoch and time of the owning cluster's last recovery, or zero if it had
+	// Recovered and RecoveredAt are the epoch and time of the owner's last such restart, or zero if it had
 	// none.
 	//
-	// If the other nodes were still working, they keep the archive and the restarted node is locked out.
-	// Refused is the epoch with which that node restarted, or zero if no node is locked out.
+	// The Refused field identifies, by its epoch, a restart that was denied the archive because the original
+	// cluster was still working. It is zero if there is none.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -94,8 +93,8 @@ type file struct {
 	Version int    `json:"version"`
 	Cluster string `json:"cluster"`
 	Proof   string `json:"proof"`
-	// Also is a second proof that the cluster knows its secret token. It is set during a token rotation, so
-	// that the old token is still accepted.
+	// During a token rotation, the Also field holds the ownership HMAC made with the old token, so that both
+	// tokens are valid.
 	Also    string   `json:"also,omitempty"`
 	Members []Member `json:"members,omitempty"`
 	Floor   uint64   `json:"floor,omitempty"`
@@ -178,8 +177,8 @@ func parse(text []byte) (Owner, error) {
 	}, nil
 }
 
-// withProofs returns a copy of o with new ownership proofs, which are HMACs of the cluster ID. It computes one
-// for the first key and, if there is a second key, one for the second.
+// withProofs returns a copy of o in which the given keys prove ownership of the archive. There is normally one
+// key, and a second while the cluster's secret token is being rotated.
 func (o Owner) withProofs(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
@@ -217,22 +216,22 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 	return o.check(s, cluster, keys...)
 }
 
-// Share is the first step in rotating the cluster's secret token. It durably updates cluster.json so that the
-// archive accepts both the old token and the new one. The caller passes a key derived from each.
+// The Share function starts a rotation of the cluster's secret token. It durably updates cluster.json so that
+// both the old and the new token prove ownership of the archive. The caller passes a key derived from each.
 //
-// Share does nothing if no cluster has claimed the archive, or if the new token is already accepted. Repeating
-// the call after a finished rotation therefore cannot bring back the old token.
+// It does nothing if the archive has no owner or the new token is already valid. A late retry therefore cannot
+// revive the old token.
 //
-// Before each write, Share verifies with [Owner.Check] that the archive still belongs to the caller's cluster.
-// It also runs the callback, which can abort the write by returning an error.
+// Before each write, it verifies ownership with [Owner.Check] and runs the callback. An error from either
+// aborts the write.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
 }
 
-// Retire is the last step in rotating the cluster's secret token. It durably updates cluster.json so that the
-// archive accepts only the new token. It does nothing if no cluster has claimed the archive. The arguments are
-// the same as for [Share].
+// Retire finishes a rotation of the cluster's secret token. It durably updates cluster.json so that only the
+// new token proves ownership of the archive. It does nothing if the archive has no owner. The arguments are the
+// same as for [Share].
 func Retire(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next}, func(o Owner) bool {
@@ -243,15 +242,11 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs changes which of the cluster's secret tokens the archive accepts. cluster.json holds an HMAC
-// for each accepted token, and replaceProofs replaces them with HMACs made from the given keys. It uses
-// compare-and-swap.
+// replaceProofs rewrites cluster.json so that only the given keys prove ownership of the archive. It writes
+// nothing if the archive has no owner, or if the callback named done reports that the change is already made.
 //
-// The caller must hold a key that the archive already accepts. If that key is being retired, pass it as the
-// last argument.
-//
-// Nothing is written if no cluster has claimed the archive, or if done returns true for the current
-// cluster.json.
+// The caller must prove ownership itself, with one of those keys or with an old key passed as the last
+// argument.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -275,8 +270,8 @@ func replaceProofs(ctx context.Context, s store.Store, cluster string, began uin
 	return err
 }
 
-// check returns nil if o names the cluster and one of the keys matches a stored HMAC. Otherwise it returns
-// a [*ForeignError].
+// The check method returns a [*ForeignError] unless the given cluster owns the archive and one of the keys
+// proves it.
 func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	if o.Cluster == cluster && o.ProvedBy(keys...) {
 		return nil
@@ -284,20 +279,22 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	return &ForeignError{URL: s.URL(), Cluster: o.Cluster, Self: cluster}
 }
 
-// Adopt durably transfers the archive to the given cluster. The old argument is the current owner, as returned
-// by [Read]. That owner is rejected at its next ownership check. If it has changed cluster.json since the Read,
-// the error wraps [store.ErrChanged]. If a third cluster now owns the archive, the error is a [*ForeignError].
+// Adopt durably transfers the archive from its current owner, as returned by [Read], to the given cluster. The
+// previous owner fails its next ownership check.
+//
+// Adopt fails if the ownership record has changed in the meantime. The error wraps [store.ErrChanged], or is a
+// [*ForeignError] if a third cluster took over.
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
-// write stores a new owner record in cluster.json, provided that the old record is still there
-// (compare-and-swap). It first tests that the store supports conditional writes.
+// write replaces cluster.json by compare-and-swap, after testing that the store supports conditional writes.
 //
-// On a conflict, write rereads cluster.json, because an earlier attempt may have succeeded and lost its
-// response. If the write was meant to change the owning cluster, and cluster.json already has the new cluster's
-// ID and HMAC, write returns nil. However, if the write was also meant to record an epoch, the error wraps
-// [store.ErrChanged]: another primary of the cluster may have written the record, so the caller must check it.
+// An earlier attempt to take over the archive may have succeeded although its response was lost. So a conflict
+// counts as success if the takeover turns out to be complete.
+//
+// A write that records an epoch is the exception. It returns [store.ErrChanged], because another primary may
+// have recorded a different epoch.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {

@@ -98,7 +98,7 @@ func TestAdopt(t *testing.T) {
 	}
 }
 
-// If a claim writes cluster.json but the store's response is lost, retrying the claim succeeds.
+// Claiming ownership of an archive can be retried if the write succeeded but the store's response was lost.
 func TestLostAnswer(t *testing.T) {
 	s := store.NewMemory(nil)
 	lost := errors.New("connection reset")
@@ -167,7 +167,8 @@ func (s *racedStore) Replace(ctx context.Context, key, version string, content [
 	return s.Store.Replace(ctx, key, version, content, meta)
 }
 
-// A primary records its epoch even if another primary of its cluster wins the race for an unowned archive.
+// Two primaries of one cluster claim a new archive at the same time. The loser's higher epoch must still end up
+// in cluster.json.
 func TestClaimForEpochLosesRace(t *testing.T) {
 	m := store.NewMemory(nil)
 	claim := func(s store.Store, epoch uint64) {

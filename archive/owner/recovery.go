@@ -11,23 +11,21 @@ type Recovery struct {
 	// Epoch is the epoch in which "lsnode recover" restarted the cluster from a single node.
 	Epoch uint64
 	At    time.Time
-	// Lived reports whether the caller's cluster has had a primary from the given time until now, apart from
-	// short interruptions. It is nil if the caller cannot tell.
+	// The Lived function reports whether this cluster has had a primary ever since the given time, apart from
+	// short interruptions. It is nil if that is unknown.
 	//
-	// An operator might run "lsnode recover" on one node although the other nodes are still working. That
-	// splits the cluster in two. Lived detects the mistake, so that the working nodes keep the archive.
+	// A cluster that kept working does not lose the archive to a node that was split off with "lsnode recover".
 	Lived func(time.Time) bool
-	// Joined reports whether all the named nodes are members of the caller's cluster and joined it at or after
-	// the given time. Joined is nil if the caller cannot tell.
+	// The Joined function reports whether all the named nodes have joined this cluster at or after the given
+	// time. It detects that a split cluster has reunited. It may be nil.
 	Joined func(names []string, since time.Time) bool
 }
 
-// BeyondError means that the caller's cluster owns the archive, but must start an epoch higher than the Epoch
-// field before it writes.
+// BeyondError means that the caller's cluster owns the archive, but must move to an epoch above
+// BeyondError.Epoch before it writes.
 //
-// This happens if an operator ran "lsnode recover" on one node while other nodes survived, which leaves two
-// clusters with the same ID. The other cluster has already used the archive in epochs up to Epoch. Restores
-// follow the highest epoch, so they would ignore anything that the caller wrote in a lower one.
+// A rival cluster, split off by "lsnode recover", has used the archive up to that epoch. Restores follow the
+// highest epoch, so they would ignore writes in a lower one.
 type BeyondError struct{ Epoch uint64 }
 
 // Error implements error.
@@ -37,13 +35,11 @@ func (e *BeyondError) Error() string {
 		e.Epoch)
 }
 
-// arbitrate decides which of two clusters with the same ID owns the archive. Two such clusters exist if an
-// operator ran "lsnode recover" on one node while other nodes survived. The arguments are the caller's last
-// recovery and its current epoch.
+// arbitrate decides who owns the archive after "lsnode recover" has split one node off as a separate cluster.
+// The arguments describe the caller's cluster.
 //
-// Normally the recovered node wins. If both sides were recovered, the higher recovery epoch wins. But the other
-// side may have been working all along, with a primary. In that case the recovery was a mistake, and the
-// working side keeps the archive.
+// The recovered node wins, unless the original cluster kept working all along. Between two recovered nodes, the
+// higher recovery epoch normally wins.
 //
 // The error wraps [ErrOutlived] if the caller loses. If the error is nil or a [*BeyondError], the returned
 // Owner is the content to store in cluster.json.
@@ -52,9 +48,8 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// An operator split this node off with "lsnode recover", but the other nodes kept running and kept the
-		// archive. They have since joined this node, so there is only one cluster again. It may write to the
-		// archive once its epoch is above theirs.
+		// This cluster was locked out of the archive, but the nodes that owned the archive have since joined
+		// it. Lift the lockout once its epoch exceeds the one in cluster.json.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -80,14 +75,12 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Supersedes reports whether the caller's cluster has lost the archive to a node on which an operator ran
-// "lsnode recover". That command restarts the node as a separate cluster, which records the recovery in
-// cluster.json. The arguments are the caller's own last recovery and its current epoch.
+// Supersedes reports whether the caller's cluster has lost the archive to a node that "lsnode recover"
+// restarted as a rival cluster. The arguments describe the caller's cluster.
 //
-// The caller loses if the recorded recovery has a higher epoch than its own, except in two cases:
-//   - The recovery was unnecessary: the caller's cluster was working at the time and has kept working.
-//   - The split is over: all nodes of the separate cluster have joined the caller's cluster. The caller's epoch
-//     must also be at least as high as the last one that they used.
+// The cluster with the higher recovery epoch wins, but the caller also keeps the archive in two cases:
+//   - Its cluster has been working ever since the rival's recovery.
+//   - All of the rival's nodes have joined its cluster, and it has reached the rival's last epoch.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -95,9 +88,8 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// joined reports whether the cluster that last owned the archive has merged into the caller's cluster. Every
-// node in o.Members must have joined at or after the given time. The result is false if there are no members or
-// the caller cannot tell.
+// The joined method reports whether all nodes listed in cluster.json have joined the local cluster since the
+// given time. It returns false if none are listed or the answer is unknown.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {

@@ -50,8 +50,8 @@ func TestRenewedProof(t *testing.T) {
 		}
 		proved("retired", false, true)
 	}
-	// The rotation from keyA to keyB is complete. A late repeat of its first step, Share, must not make keyA
-	// valid again.
+	// The token rotation is complete. A delayed retry of its first step must not make the old token valid
+	// again.
 	if err := owner.Share(t.Context(), s, "c", 1, keyA, keyB, yes); err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +73,8 @@ func TestRenewedProof(t *testing.T) {
 	}
 }
 
-// A delayed first step of a token rotation (Share) must not undo the final step (Retire). Here Retire completes
-// just before Share writes cluster.json, and the old token must stay invalid.
+// A slow attempt to start a token rotation must not revive the old token if another caller finishes the
+// rotation in the meantime.
 func TestRenewRace(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {
@@ -95,8 +95,7 @@ func TestRenewRace(t *testing.T) {
 	}
 }
 
-// Read fails if the "also" field of cluster.json, which holds a second HMAC during token rotation, is
-// malformed.
+// Reading cluster.json must fail if its optional "also" field is not a well-formed HMAC.
 func TestUnreadableSecondProof(t *testing.T) {
 	s := store.NewMemory(nil)
 	if err := owner.Claim(t.Context(), s, "c", keyA); err != nil {

@@ -23,15 +23,16 @@ type Policy struct {
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// Detail[i] is how long a segment of compaction level i is retained if it has been merged into a higher
-	// level. Deleting such a segment loses no data, but leaves fewer points in time to restore to. Levels
-	// without an entry are retained for the Retention period. Default 24h, 168h.
+	// The Detail slice sets, for each compaction level, how long a segment is retained if it has been merged
+	// into a larger one. Deleting it loses no data, but leaves fewer restore points.
+	//
+	// The default is 24h for level 0 and 168h for level 1. Levels without an entry use the Retention period.
 	Detail []time.Duration
-	// Grace is the minimum delay between deciding to delete an object and deleting it. It must be longer than
-	// the primary's lease, and long enough for a running restore to finish. Default 10m.
+	// Grace is the minimum delay between deciding to delete an object and deleting it. It must give running
+	// restores time to finish, and a deposed primary's lease time to expire. Default 10m.
 	Grace time.Duration
-	// Progress is the usual interval at which the archiver reports its progress to the cluster. Planned
-	// deletions and requests for an exact restore point are reported immediately. Default 10s.
+	// Progress is how often the archiver saves its position in the Raft state. Urgent changes, such as planned
+	// deletions, are saved immediately. Default 10s.
 	Progress time.Duration
 	// SegmentBytes is the amount of page data at which a segment ends early, so that a backlog is uploaded in
 	// parts. Default 64 MiB.
@@ -103,8 +104,8 @@ func (p Policy) Validate() error {
 	return errors.Join(errs...)
 }
 
-// SweepEvery returns how long the archiver waits between routine searches for expired objects, at a minimum. A
-// compaction can trigger an earlier search.
+// SweepEvery returns the shortest interval between routine searches for expired objects. Extra searches after a
+// compaction are exempt.
 func (p Policy) SweepEvery() time.Duration {
 	least := p.Retention
 	for _, d := range p.Detail {
@@ -113,17 +114,16 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp makes segments larger when uploads are slow, so that the archiver can work off a backlog. For
-// example, if one upload takes 2 seconds, the next segment may cover 60 seconds of commits.
+// catchUp is a multiplier that lets slow uploads work off a backlog. If one upload takes 2 seconds, the next
+// may cover catchUp times as much: 60 seconds of commits.
 const catchUp = 30
 
-// Span returns the time span of commits to put into one segment when the archiver uploads a backlog. The first
-// argument is the age of those commits, and the second is how long the previous upload took.
+// Span returns the period of commits that one uploaded segment should cover. It takes the age of the commits
+// and the duration of the previous upload.
 //
-// The span is at least the Segment interval. It grows if uploads are slow, so that the archive catches up.
+// The period is at least p.Segment. It grows if uploads are slow, so that the archive catches up.
 //
-// It also grows for old commits, because the policy keeps only larger segments for them anyway. By default, for
-// example, commits older than a day go into segments of at least 30 seconds.
+// It also grows for commits older than p.Detail, because small segments are not retained that long.
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {

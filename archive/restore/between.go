@@ -12,14 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// checkExact returns an error wrapping [ErrBetween] if the archive cannot be restored exactly to the target t.
-// A restore can stop only where an archived object ends.
+// checkExact returns an error wrapping [ErrBetween] if a restore cannot stop at the requested target. The
+// caller passes the TXID to which it has resolved the target.
 //
-// If t names a transaction, txid is that transaction, and an object must end there.
+// A requested transaction must be the last one in an archived object.
 //
-// If t names a time, txid is the last place to stop at or before that time. The time is rejected if the commits
-// that follow txid are missing. It is also rejected if their timestamp is in the future, because they may
-// really have been made before the target.
+// A requested time is rejected if the archive has a gap there. It is also rejected if the next commits are
+// dated in the future, because their real time is unknown.
 //
 // If the archive has no snapshot early enough, checkExact returns nil and leaves the error to MakePlan.
 func (s *Source) checkExact(ctx context.Context, chain Chain, t Target, txid walstream.TXID) error {
@@ -65,9 +64,8 @@ func (s *Source) timeAt(ctx context.Context, chain Chain, end walstream.TXID) (t
 // maxClockSkew is how far a correct clock on another host may be ahead of this host's.
 const maxClockSkew = time.Minute
 
-// nextIsFutureDated looks at the next point after boundary at which a restore can stop. It reports whether the
-// commit time there is more than maxClockSkew in the future. If so, the primary's clock was wrong, and the real
-// commit time is unknown.
+// nextIsFutureDated reports whether the first restore point after the given transaction is dated more than
+// maxClockSkew in the future. If so, its timestamp cannot be trusted.
 func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary walstream.TXID) (bool, error) {
 	next := chain.nearestRestorable(boundary+1, 1)
 	if next == 0 {
@@ -78,7 +76,8 @@ func (s *Source) nextIsFutureDated(ctx context.Context, chain Chain, boundary wa
 }
 
 // contiguousAfter reports whether the archive continues without a gap after the given transaction, or ends
-// there. A snapshot that skips transactions counts as a gap.
+// there. A snapshot taken several transactions later does not close a gap, because it lacks the states in
+// between.
 func (c Chain) contiguousAfter(boundary walstream.TXID) bool {
 	more := false
 	for _, s := range c.stepsUntil(math.MaxUint64) {

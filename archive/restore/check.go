@@ -30,8 +30,8 @@ type Checked struct {
 // Problem describes one defect in an archive.
 type Problem struct {
 	Err error `json:"-"`
-	// Unread means that the problem does not affect a default restore, which never reads the damaged object or
-	// folder. Normally the object or folder belongs to a timeline that the cluster has abandoned.
+	// The Unread field is true if restoring the current timeline never reads the defective object or folder.
+	// Such data normally holds commits that the cluster has discarded.
 	Unread bool   `json:"unread"`
 	Text   string `json:"error"`
 }
@@ -94,8 +94,8 @@ type vanished struct {
 type checker struct {
 	source   *Source
 	progress func(Progress)
-	// posts maps a TXID to an archived object that ends with that transaction. It is used to verify that
-	// adjacent objects agree on the database checksum. Objects from abandoned timelines are left out.
+	// For each TXID on the current timeline, an archived object that ends there, if any. It is used to compare
+	// the checksums of adjacent objects.
 	posts map[walstream.TXID]Step
 
 	mu       sync.Mutex
@@ -114,12 +114,10 @@ func (c *checker) addProblems(unread bool, errs ...error) {
 	}
 }
 
-// checkCompleteness records a problem for each folder or object that is missing from the archive, based on the
-// given listing.
+// checkCompleteness records a problem for each folder or object that is missing from the archive.
 //
-// An object may have been listed at the start of the check, but not found when it was read. The caller must
-// then pass a fresh listing. If the object is no longer listed, it presumably expired and was deleted. If the
-// store still lists an object that it cannot deliver, that is a problem.
+// Objects can expire while the check runs. An object that was not found therefore counts as missing only if the
+// given listing still shows it. That listing must be newer than the failed read.
 func (c *checker) checkCompleteness(all *survey) {
 	c.addProblems(false, all.lost)
 	c.addProblems(false, all.chain.gaps()...)
@@ -210,9 +208,9 @@ func (c *checker) read(ctx context.Context, step Step) (layout.Contents, error) 
 	return contents, nil
 }
 
-// compare checks that the database checksums in the archived objects' metadata are consistent. All objects that
-// end at the same transaction must record the same checksum. A segment or epoch that starts right after that
-// transaction must start from the same checksum. Objects from abandoned timelines are skipped.
+// The compare method checks that the archive records one consistent database checksum for each transaction. For
+// example, a segment must start with the checksum at which the previous one ended. Abandoned timelines are
+// skipped.
 func (c *checker) compare(chain Chain, steps []checkStep) {
 	post := func(s Step) walstream.Checksum { return c.contents[s].Post }
 	for _, s := range steps {

@@ -1,22 +1,23 @@
 // Package restore rebuilds databases from an lsnode archive or from a Litestream v0.5 replica.
 //
-// A restore has three steps. A [Source] reads the archive's manifests and lists its objects. A [Plan] then
-// selects a base and the fewest segments that lead to the target. Finally, the selected objects are downloaded
-// in parallel and written to the database file. [Source.List] and [Source.Check] report on an archive for
-// operators.
+// An archive stores two kinds of objects. A snapshot holds the entire database. A segment holds the pages that
+// a range of transactions changed. Objects are applied whole, so a restore can stop only at a transaction where
+// one ends. Such a transaction is called a boundary.
 //
-// An archive has one folder for each epoch of a database. A folder's objects are snapshots and segments, which
-// hold the pages changed by a range of transactions. A base is an object that holds the entire database. A
-// boundary is a transaction at which an object ends; a restore can stop only at a boundary.
+// A restore has three steps. A [Source] lists the archive's objects. A [Plan] then selects a full copy of the
+// database, called the base, and the fewest segments that lead from there to the target. Finally, the selected
+// objects are downloaded in parallel and written to the database file. [Source.List] and [Source.Check] report
+// on an archive for operators.
 //
-// Each folder's manifest names its parent epoch and the branch point, the parent's last transaction that the
-// new epoch kept. A restore starts at the newest folder and follows this chain of parents back to the newest
-// suitable snapshot. It ignores a parent's objects that end after the branch point, such as late uploads by a
-// deposed primary.
+// The objects are stored in one folder per epoch. Each folder's manifest names its parent epoch and the branch
+// point, the parent's last transaction that the new epoch kept. A restore starts at the newest folder and
+// follows this chain of parents back to the newest suitable snapshot. It ignores a parent's objects that end
+// after the branch point, such as late uploads by a deposed primary.
 //
-// A plan is executed from its newest object back to its base, and each page is taken from the first object that
-// has it. One goroutine selects the pages. Parallel workers download, check and decompress them in chunks.
-// Every page is written once, at its offset. This needs two bits of memory per page and about 3 MiB per worker.
+// Only the newest version of each page is needed, so the objects are read from newest to oldest. Every page is
+// written once, at its offset, and its older versions are skipped. One goroutine selects the pages. Parallel
+// workers download, check and decompress them in chunks. This needs two bits of memory per page and about 3 MiB
+// per worker.
 //
 // Invariants:
 //   - Every object of a plan is read in full, even if none of its pages is needed, and must match its embedded

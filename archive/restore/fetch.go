@@ -73,8 +73,10 @@ func (o *opened) read(ctx context.Context, st store.Store, small int64) error {
 }
 
 // validate checks an object's header against its name and its folder's manifest, and returns the object's
-// metadata. For a Litestream backup, which has no metadata, it returns the zero value. If the object was
-// copied without its metadata, the result has only the folder's epoch and the header's time.
+// parsed metadata.
+//
+// Missing metadata is not an error, because Litestream writes none and some copy tools drop it. The result then
+// has no checksums.
 func (s Step) validate(h ltxfile.Header, o store.Object) (layout.Contents, error) {
 	if h.Min != s.Min || h.Max != s.Max {
 		return layout.Contents{}, fmt.Errorf("%w: it holds transactions %d to %d", ltxfile.ErrCorrupt, h.Min, h.Max)

@@ -32,14 +32,16 @@ type FileOptions struct {
 // leftoverPrefix is the name prefix of the temporary file of a restore.
 const leftoverPrefix = ".lsnode-restore-"
 
-// File executes a restore plan and stores the database at path. It writes a temporary file in the same
-// directory, with a name that starts with [leftoverPrefix], syncs it, and renames it atomically and durably.
-// Until the rename, path is unchanged. The exception is Force with an existing -wal, -shm or -journal file:
-// these and the old database are removed first, so for a moment there is no file at path.
+// The File function restores a database to path. It writes and syncs a temporary file, and then renames it
+// atomically and durably.
+//
+// An existing database at path normally stays in place until the rename. If it has a -wal, -shm or -journal
+// file, a forced restore deletes it and those files just before the rename.
 //
 // The new file inherits the mode of the file it replaces and, where permitted, its owner and group. If file
-// locks are supported, File also removes the temporary files of killed restores to the same path. Errors wrap
-// [ErrExists] or [ErrInUse], or come from [Write] or the file system.
+// locks are supported, temporary files of killed restores to the same path are removed.
+//
+// Errors wrap [ErrExists] or [ErrInUse], or come from [Write] or the file system.
 func File(ctx context.Context, st store.Store, p *Plan, path string, o FileOptions) (result Result, err error) {
 	defer func() {
 		if err != nil {
@@ -143,7 +145,8 @@ func createTemp(path string) (*os.File, error) {
 		if _, err := durable.Flock(f, true); err != nil && !errors.Is(err, errors.ErrUnsupported) {
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
-		// Another restore may have found the new file before it was locked, and removed it as abandoned.
+		// Concurrent restores delete temporary files that are not locked. If that happened to ours before we
+		// locked it, create another.
 		if _, err := os.Lstat(f.Name()); err == nil {
 			return f, nil
 		} else if !errors.Is(err, fs.ErrNotExist) {

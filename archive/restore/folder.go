@@ -57,9 +57,8 @@ const maxStrays = 10
 // Litestream reports whether f is a Litestream replica, which has no manifest and no database checksums.
 func (f *Folder) Litestream() bool { return f.Manifest.Epoch == 0 }
 
-// add records a listed key in f.Objects if it names a segment or snapshot, and otherwise in f.Strays, up to
-// maxStrays. The rest argument is the key without the folder's prefix. Both the S3 and the directory layout are
-// recognized.
+// add records one object from a listing of the folder. A key that names no segment or snapshot goes into
+// f.Strays, up to a limit. The second argument is the key relative to the folder.
 func (f *Folder) add(key, rest string, size int64) {
 	level, name, directory := splitLevel(rest)
 	segment, err := layout.ParseName(level, name)
@@ -117,8 +116,8 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// stepsUntil returns the segments and snapshots that end at or before target. It omits objects that extend past
-// the point where a later epoch branched off.
+// stepsUntil returns the segments and snapshots that end at or before target. It omits those that contain
+// commits which a later epoch discarded.
 func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {
@@ -157,9 +156,8 @@ func (c Chain) base(target walstream.TXID) (base Step, ok bool) {
 	return base, ok
 }
 
-// suffices reports whether a restore to target can do without any epochs older than those already listed in c.
-// That is true if no older epoch is linked. It is also true if c has a usable snapshot that includes everything
-// from the older epochs.
+// The suffices method reports whether c reaches back far enough for a restore to target, so that no older epoch
+// needs to be read.
 func (c Chain) suffices(target walstream.TXID) bool {
 	last := c.last().Manifest
 	if last.Parent == 0 {
@@ -169,9 +167,8 @@ func (c Chain) suffices(target walstream.TXID) bool {
 	return ok && base.Max >= last.Branch
 }
 
-// missingSegment returns a [Hole] error that reports transactions first to last as missing from the archive. A
-// Hole refers to a single epoch. If the range spans several, the Hole identifies only the part in the oldest
-// epoch, although its message gives the whole range.
+// missingSegment returns a [Hole] error for a range of transactions that the archive lacks. If the range spans
+// several epochs, the Hole's segment covers only the part in the oldest one.
 func (c Chain) missingSegment(first, last walstream.TXID) error {
 	i := slices.IndexFunc(c, func(f *Folder) bool { return f.Manifest.Branch < first })
 	if i < 0 {

@@ -28,13 +28,14 @@ type Head struct {
 	Fingerprints []Fingerprint
 }
 
-// Compare returns +1 if h is newer than other, -1 if it is older, and 0 for a tie. Restores and replicas both
-// use it to choose among archive destinations.
+// Compare ranks two archived states of a database. It returns +1 if h is newer, -1 if h is older, and 0 for a
+// tie.
 //
-// Within a cluster, a state is older if the other state's epoch has discarded its last commit (see
-// [Head.Abandons]). Otherwise the positions decide: the higher epoch wins, and then the higher TXID. Epoch
-// numbers of different clusters cannot be compared, so between clusters the more recently created manifest
-// wins.
+// Within a cluster, the higher epoch wins, and then the higher TXID. However, a state whose last commit was
+// lost in a failover ranks below a state from after that failover.
+//
+// Epochs of different clusters are not comparable, so the cluster that began archiving its latest epoch more
+// recently wins.
 func (h Head) Compare(other Head) int {
 	switch {
 	case h.OtherCluster(other):
@@ -54,13 +55,12 @@ func (h Head) OtherCluster(other Head) bool {
 	return a != "" && b != "" && a != b
 }
 
-// Abandons compares two archived states of a database, and reports whether the last commit in other was lost in
-// a failover. That is the case if h has a later epoch that started without the commit. Both states must come
-// from the same cluster.
+// The Abandons method reports whether h comes from after a failover that discarded the argument's last commit.
+// Both archived states must be from the same cluster.
 func (h Head) Abandons(other Head) bool {
 	p := other.Position
-	// Some archives record no database checksum. A missing checksum must not count as a mismatch, so substitute
-	// the one that it is about to be compared with.
+	// Some archives record no database checksum. Fill in the expected value, so that a missing checksum does
+	// not count as a mismatch.
 	if p.Checksum == 0 {
 		p.Checksum = h.Manifest.Start.Checksum
 	}
@@ -85,11 +85,10 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// head converts p to a [Head], so that it can be ranked against what other archive stores can restore.
+// The head method converts p to a [Head], so that restore points from different archive stores can be compared.
 //
-// When restoring the latest state, a commit that was lost in a failover must rank lower. The ranking detects
-// such commits from the manifest. When restoring to a given TXID or time, a lost commit is a valid result, so
-// head leaves the manifest out.
+// The manifest is included only for a restore of the latest state. It makes the comparison penalize commits
+// lost in a failover, which are valid results for an explicit TXID or time.
 func (p *Point) head(target Target) Head {
 	h := Head{Position: p.Position, Time: p.Time}
 	if target.TXID == 0 && target.Time.IsZero() {
@@ -123,11 +122,8 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// Continues reports whether a Litestream backup is still the one that [Trail.Head] saw earlier, and has not
-// been recreated. Each fingerprint describes one file that the backup had then.
-//
-// Continues skips files that have since been deleted, and checks that the first remaining file is unchanged. If
-// none remains, the result is false.
+// The Continues method detects whether a Litestream backup has been replaced. It takes fingerprints of files
+// that the backup had earlier. It returns true if the first of those files that still exists is unchanged.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

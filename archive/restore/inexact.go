@@ -16,8 +16,8 @@ type Inexact struct {
 	Requested time.Time
 	TXID      walstream.TXID // the restore point that is used
 	Time      time.Time      // commit time of TXID; zero if it could not be read
-	// Next is the first transaction after TXID at which a restore can stop. It is 0 if there is none because of
-	// a gap in the archive.
+	// Next is the TXID of the restore point that follows the one used. It is 0 if a gap in the archive leaves
+	// no later restore point.
 	Next     walstream.TXID
 	NextTime time.Time // commit time of Next; zero if it could not be read
 }
@@ -47,8 +47,8 @@ func (p *Plan) RequireExact() error {
 	return fmt.Errorf("%w: %s; select one with --txid, or omit --exact", ErrBetween, p.Inexact)
 }
 
-// inexact describes how a restore with plan p may fall short of the requested time t. It returns nil if p is
-// known to include every archived commit up to t.
+// The inexact method returns a warning if plan p may omit commits made before the requested time. Otherwise it
+// returns nil.
 func (s *Source) inexact(ctx context.Context, p *Plan, t time.Time) *Inexact {
 	if p.TXID == p.chain.newest(math.MaxUint64) {
 		return nil

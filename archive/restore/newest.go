@@ -16,9 +16,8 @@ type Place struct {
 	Open func(context.Context) (store.Store, error) // connects to the destination; called at most once per search
 }
 
-// Patience is a long timeout for [Newest], for callers that would lose data by restoring an older state. It
-// limits the wait for the remaining archive destinations once one of them has returned a restore point. It is
-// long enough to list hundreds of thousands of objects.
+// Patience is a long timeout for [Newest]. Use it if giving up on a slow archive store could lose data, because
+// that store may have the newest commits. It allows for listing hundreds of thousands of objects.
 const Patience = 10 * time.Minute
 
 // ShortPatience is a short timeout for a slow archive destination when another one is available. It suits
@@ -33,8 +32,8 @@ var ErrNoResponse = errors.New("the destination does not respond")
 
 // Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
 type Search struct {
-	// Timeout is how long to wait for the remaining archive destinations after the first one has returned a
-	// match, such as a restore point.
+	// Timeout is how long to wait for the remaining archive stores once one store has found what the caller is
+	// looking for.
 	Timeout time.Duration
 	// OnWait, if set, is called for each destination that has not responded after [NoticeAfter].
 	OnWait func(url string)

@@ -12,13 +12,13 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// outlineAbove is the threshold for listing only part of an epoch's folder when a restore plan is updated. A
-// folder with fewer objects is listed in full, which takes only one or two requests.
+// outlineAbove is the number of objects at which a folder becomes too large to list in full for every check.
+// Smaller folders take only one or two requests.
 const outlineAbove = 2000
 
-// segmentLevels returns the compaction levels to list in f, highest first. Levels 0 to 3, which the default
-// policy uses, are always included. A higher level is included if f has segments there, or if the level was
-// listed last time.
+// segmentLevels returns the compaction levels at which a folder may have segments, highest first. Levels 0 to 3
+// are always included. A higher level is included if the folder's objects or its saved outline mention that
+// level.
 func segmentLevels(f *Folder, was folderOutline) (levels []layout.Level) {
 	for level := layout.LevelSnapshot - 1; level >= layout.LevelRaw; level-- {
 		_, known := was.from[level]
@@ -40,20 +40,19 @@ type Outline struct {
 // of the folder can then skip the older objects.
 type folderOutline struct {
 	epoch walstream.Epoch
-	// count estimates the number of objects in the epoch's folder. A partial listing can raise the estimate but
-	// never lowers it.
+	// The count field estimates how many objects the archive folder holds. Only a listing of the entire folder
+	// can lower the estimate.
 	count int
-	// from holds a starting TXID for each compaction level. Segments that start earlier are skipped when the
-	// folder is listed.
+	// For each compaction level, the TXID at which the next listing of segments starts. Skipping older segments
+	// saves requests.
 	from map[layout.Level]walstream.TXID
-	// extra holds segments that a restore needs, but that a partial listing of the folder may skip because they
-	// start too early. They are looked up individually.
+	// The extra field holds old segments that a restore still needs. They are looked up one by one, so that
+	// listings can skip the old segments around them.
 	extra []layout.Segment
 }
 
-// outline summarizes which parts of the archive p uses. With that summary, planning the next restore needs to
-// list only those parts and newer objects. The argument is the previous summary, or nil if p came from a full
-// listing.
+// The outline method summarizes which archive objects this plan uses, so that the next plan can skip listing
+// older ones. The argument is the previous summary, or nil if this plan came from a full listing.
 func (p *Plan) outline(before *Outline) *Outline {
 	o := &Outline{}
 	for i, f := range p.chain {
@@ -69,9 +68,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 			for _, s := range p.Steps[1:] {
 				switch {
 				case s.Folder != f || s.Level != level:
-				// The restore needs this segment, but it lies among many others that a snapshot or larger
-				// segments have made unnecessary. Listing all of those would be slow, so remember to look this
-				// segment up individually.
+				// The restore needs this old segment, but not its neighbors. Look it up individually next time,
+				// instead of listing them all.
 				case s.Max <= covered:
 					x.extra = append(x.extra, s.Segment)
 				default:
@@ -85,9 +83,8 @@ func (p *Plan) outline(before *Outline) *Outline {
 	return o
 }
 
-// nextStart helps a later listing of f to skip segments that a restore no longer needs. It returns the TXID
-// just after the last segment of the given level that ends at or before txid. The result is never less than the
-// last argument.
+// nextStart returns the TXID at which the next listing of one compaction level can start. This skips the
+// segments that end at or before txid. The last argument is a lower bound for the result.
 func (f *Folder) nextStart(level layout.Level, txid, from walstream.TXID) walstream.TXID {
 	for _, o := range f.Objects {
 		if o.Level == level && o.Max <= txid {
@@ -119,9 +116,8 @@ func (s *Source) PlanNewest(ctx context.Context, before *Outline) (*Plan, *Outli
 	return plan, plan.outline(nil), nil
 }
 
-// planFromOutline plans a restore of the newest state without listing the entire archive. The outline says
-// which objects the previous plan needed, so older ones can be skipped. The error wraps [ErrMissing] or
-// [ErrTooEarly] if the partial listing is not enough.
+// planFromOutline plans a restore of the newest state cheaply, by not listing objects that were already too old
+// for the previous plan. If the error wraps [ErrMissing] or [ErrTooEarly], the caller needs a full listing.
 func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, error) {
 	epochs, err := s.Epochs(ctx)
 	if err != nil {
@@ -144,8 +140,8 @@ func (s *Source) planFromOutline(ctx context.Context, before *Outline) (*Plan, e
 	return MakePlan(s.database, chain, math.MaxUint64)
 }
 
-// readOutlined reads the manifest of one epoch's folder and lists the folder's objects. In a large folder, it
-// saves requests by skipping the old segments that x shows to be unnecessary for a restore.
+// readOutlined reads one epoch's archive folder. In a large folder, it saves requests by not listing old
+// segments that the previous restore plan did not need.
 func (s *Source) readOutlined(ctx context.Context, x folderOutline) (*Folder, error) {
 	if x.count < outlineAbove {
 		return s.Folder(ctx, x.epoch)

@@ -29,12 +29,11 @@ type Point struct {
 	spare *Point
 }
 
-// Use runs a download from the archive, with failover between the stores that hold the archive. It first calls
-// read with p. If an object is damaged, missing or unreadable, it reports the reason to onFallback. It then
-// calls read again with the newest restore point in the remaining stores.
+// The Use method runs a download callback on this restore point. If the archive is damaged or unreadable, it
+// reports why to onFallback. It then retries with the newest restore point in the remaining archive stores.
 //
-// A stalled download also causes a fallback, if [Newest] found a restore point in another store. The stalled
-// store may be tried again if that other store fails too.
+// A stalled download also causes such a retry, if another store is known to have a restore point. The stalled
+// store may be tried again later.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -67,10 +66,9 @@ func (p *Point) newerThan(other *Point) bool {
 }
 
 // withStallLimit returns a copy of p whose download times out if it stalls, so that the caller can switch to
-// another archive store. If no other store has a restore point, it returns p itself.
+// another archive store. If there is no alternative, it returns p itself.
 //
-// Switching to a store with an older state would lose commits. In that case, the timeout is at least three
-// times as long as usual.
+// The timeout is longer if the alternative store has older data, because switching would lose commits.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p
@@ -152,8 +150,8 @@ func (p *PageSums) Set(no uint32, sum walstream.Checksum) {
 	p.sums[no-1] = sum
 }
 
-// Differ returns the pages whose collected checksums differ from those in table, in ascending order. It ignores
-// pages beyond the last collected one.
+// Differ returns the numbers of the pages whose checksums in p and in table are different, in ascending order.
+// It ignores pages beyond the last one in p.
 func (p *PageSums) Differ(table *pagesum.Table) (pages []uint32) {
 	for i, sum := range p.sums {
 		if no := uint32(i + 1); sum != table.Get(no) {

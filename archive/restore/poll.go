@@ -10,21 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A poll can find the next segment without listing a directory, by trying one file name for each plausible
-// segment length. These constants set how many lengths it tries. It takes the longest of the last
-// recentSegments segments, counted in transactions, doubles that length, and adds spareGuesses.
+// A segment's file name contains its last TXID, so finding the next segment without a listing takes one guess
+// per possible length. The number of guesses is twice the longest of the last recentSegments segments, in
+// transactions, plus spareGuesses.
 const (
 	recentSegments = 16
 	spareGuesses   = 32
 )
 
-// Poll returns the archive's newest state, like [Trail.Head], but is cheaper for a busy archive on an SFTP
-// server. There it may guess the names of new segments instead of listing the directory, so it can miss a
-// recent segment.
+// Poll returns the archive's newest state, like [Trail.Head]. It is cheaper for a busy archive on an SFTP
+// server, where it avoids directory listings, but it may then miss recent segments.
 //
-// Poll also returns a time: the result includes everything that was archived before it. Normally this is the
-// start of the call. If Poll had to rely on guesses, it is an earlier time. Poll stops guessing once the
-// archive has been idle for ten seconds.
+// The result includes everything archived before the returned time. Normally that time is the start of the
+// call.
 func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err error) {
 	began, before := time.Now(), t.tip
 	var last walstream.TXID
@@ -38,17 +36,16 @@ func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err er
 	return head, t.probe.Finish(began, t.tip.last.Max != last, t.tip != before), nil
 }
 
-// probeRequest builds the hints that a store needs to find new segments without listing their directory. The
-// hints are candidate file names, derived from the most recent segments. The caller must ensure that t knows of
-// at least one uncompacted segment.
+// probeRequest builds a request that lets a store guess the file names of new segments instead of listing their
+// directory. The guesses start from the newest known segment, so t must have at least one.
 func (t *tip) probeRequest() probe.Request {
 	folder, known := t.folder.Folder, t.folder.Objects
 	var longest walstream.TXID
 	for _, o := range known[max(0, len(known)-recentSegments):] {
 		longest = max(longest, o.Max-o.Min+1)
 	}
-	// One file name is tried for each possible length of the next segment. Cap the length so that the number of
-	// names cannot overflow an int.
+	// Guess one file name for each number of transactions that the next segment might hold. The cap keeps the
+	// count from overflowing an int.
 	guesses := 2*min(longest, 1<<24) + spareGuesses
 	return probe.Request{
 		Prefix: folder.Level(layout.LevelRaw), Last: folder.Key(known[len(known)-1].Segment), Guesses: int(guesses),

@@ -7,9 +7,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// prefetcher opens a plan's objects concurrently and ahead of use, from the last step to the first. A small
-// object stays in memory until the caller releases it. To bound memory use, the prefetcher limits the number
-// of unreleased objects.
+// prefetcher opens the objects of a restore concurrently and ahead of use, newest first. To bound memory use,
+// it pauses while the caller has too many objects left to process.
 type prefetcher struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup

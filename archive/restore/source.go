@@ -47,9 +47,8 @@ func Databases(ctx context.Context, st store.Store) ([]string, error) {
 	return names, nil
 }
 
-// IsReplica reports whether st looks like a Litestream v0.5 replica of one database. It checks only for a
-// top-level directory named like Litestream's, such as "0000/" or "ltx/". Those are also valid database names,
-// so a directory that contains epoch folders does not count.
+// IsReplica reports whether st looks like a Litestream v0.5 replica, judging by a top-level directory such as
+// "0000/" or "ltx/". An lsnode archive of a database that happens to have such a name does not count.
 func IsReplica(ctx context.Context, st store.Store) (bool, error) {
 	levels, err := replicaLevels(ctx, st)
 	if err != nil {
@@ -149,9 +148,8 @@ func (s *Source) manifest(ctx context.Context, f *Folder, epoch walstream.Epoch)
 	return nil
 }
 
-// list lists the objects under a key prefix and adds them to f. If after is not empty, only greater keys are
-// listed. The caller passes the prefix in two forms: prefix is the full form, and within is relative to f's
-// folder, such as "0000/".
+// The list method adds the objects under a key prefix to f. The last two arguments are that prefix relative to
+// the folder, such as "0000/", and an optional key after which the listing starts.
 func (s *Source) list(ctx context.Context, f *Folder, prefix, within, after string) error {
 	for o, err := range s.store.List(ctx, prefix, after, false) {
 		if err != nil {
@@ -179,8 +177,9 @@ func (s *Source) replica(ctx context.Context) (*Folder, error) {
 	return f, nil
 }
 
-// chain starts a [Chain] by reading the archive folder of a single epoch. Passing epoch 0 selects the newest
-// folder that is not empty. A Litestream replica has no epochs, so it is read as one folder.
+// The chain method reads one epoch's archive folder, as the starting point from which a restore walks back
+// through earlier epochs. Epoch 0 selects the newest folder that is not empty. A Litestream replica is read as
+// one folder.
 func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error) {
 	if s.database == "" {
 		f, err := s.replica(ctx)
@@ -210,8 +209,7 @@ func (s *Source) chain(ctx context.Context, epoch walstream.Epoch) (Chain, error
 	return nil, fmt.Errorf("%w: %s at %s", ErrNoDatabase, s.database, s.store.URL())
 }
 
-// extend goes back one epoch in the database's history. It reads the archive folder of the parent of c's oldest
-// epoch, and returns c with that folder appended.
+// extend reads the archive folder of the next older epoch in the database's history, and appends it to c.
 func (s *Source) extend(ctx context.Context, c Chain) (Chain, error) {
 	f, err := s.Folder(ctx, c.last().Manifest.Parent)
 	if err != nil {
