@@ -43,9 +43,7 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// The watchdog process must not miss a database that becomes writable just as the lease ends. In this test, the
-// watchdog first sees only database "a" as writable. The node then adds "b", just before the watchdog forbids
-// further writes in the epoch. The watchdog must pick up both.
+// The watchdog process must also watch a database that becomes writable just as the lease ends.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

@@ -12,14 +12,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// newJob returns a job that fences the database at path, and a round to run it in.
+// newJob returns the state needed to test making the database at path read-only.
 func newJob(t *testing.T, path string) (*fenceRound, *job) {
 	j := &job{target: &target{fence: apply.NewEmergencyFence(path)}}
 	t.Cleanup(func() { dbtest.Must(t, j.fence.Close()) })
 	return newFenceRound(&guard{}, view{}), j
 }
 
-// On a full disk the first attempt keeps the write lock, so writers count as blocked from that attempt on.
+// A full disk prevents marking the database read-only, but the write lock already stops writers. A later retry
+// must keep that earlier stop time.
 func TestBlockedAtOnFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mounts a file system")
@@ -45,7 +46,7 @@ func TestBlockedAtOnFullDisk(t *testing.T) {
 	}
 }
 
-// A fence that succeeds although the database could not be opened also records when writers were blocked.
+// tryFence must record when writes stopped, even if it succeeds without opening the database.
 func TestBlockedAtWithoutOpen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
 	dbtest.Must(t, apply.CreatePlaceholder(path, 0))
@@ -56,7 +57,7 @@ func TestBlockedAtWithoutOpen(t *testing.T) {
 	}
 }
 
-// The guard forgets a database that it no longer watches, once its files are closed.
+// syncTargets must remove finished entries from the map of databases that are being closed.
 func TestClosedTargetsAreForgotten(t *testing.T) {
 	g := &guard{closing: map[string]chan struct{}{"closed": make(chan struct{}), "closing": make(chan struct{})}}
 	close(g.closing["closed"])

@@ -51,9 +51,8 @@ func TestMain(m *testing.M) {
 // testTiming has a short lease, so that a hung node is killed soon after its lease deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming has a very long lease and safety margin. The node's watchdog process starts to block writers one
-// margin before the lease deadline, so a test has many seconds to observe that. The long lease also keeps the
-// watchdog from killing a node that is merely slow.
+// slowTiming makes the watchdog process block writers ten seconds before the lease deadline, which gives a test
+// time to observe them blocked. Its long lease keeps a slow node from being killed as hung.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
 // beNode runs a fake primary that registers one writable database with its watchdog process. It then executes
@@ -246,12 +245,11 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and waits for its watchdog process to exit. The watchdog may linger until the node
-// restarts, which it detects by a change to the data directory's lock file. So cleanup rewrites that file.
+// cleanup kills the node and waits for its watchdog process to exit. The watchdog may be waiting for a node
+// restart, so cleanup fakes one.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
-	// The goroutine that reaps the node starts only after the shared memory is opened. If setup failed before
-	// that, reap the node here.
+	// If setup failed early, no goroutine is waiting for the node process. Reap it here.
 	if s.page == nil {
 		_, _ = s.node.Process.Wait()
 	} else {

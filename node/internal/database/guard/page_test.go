@@ -92,8 +92,7 @@ func TestPageIsReadWhole(t *testing.T) {
 		t.Skip("too slow for -short")
 	}
 	node, guard := newTestPage(t)
-	// Only one in this many updates of the shared memory includes a new list of databases. That keeps most
-	// updates fast.
+	// For speed, only every 100th update rewrites the list of databases.
 	const each = 100
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
@@ -201,8 +200,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// The guard (a node's watchdog process) starts to block writers one safety margin before the lease deadline. If
-// the node publishes a margin along with a deadline, that margin overrides the configured one.
+// When a lease's timing changes, the watchdog process must use the new settings to decide when to block
+// writers.
 func TestMarginFollowsDeadline(t *testing.T) {
 	c, err := Open(Config{Timing: cluster.TimingLAN()})
 	if err != nil {
@@ -307,8 +306,8 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// A cluster's only voter has no lease deadline, so its watchdog process polls slowly. When the node gets a
-// deadline, it must wake the watchdog. Ordinary lease renewals must not wake it.
+// A change from an unlimited lease to an expiring one must wake the watchdog process. Ordinary renewals must
+// not.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {
@@ -331,8 +330,8 @@ func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	}
 }
 
-// A failed write to shared memory must not damage the list of databases that the watchdog process is reading. A
-// retry must not overwrite that list either, because the watchdog uses it until the node announces the new one.
+// Readers must keep seeing the old list of databases until a new one is published, even after a failed write
+// and a retry.
 func TestTableThatHoldsOutlivesAFailedWrite(t *testing.T) {
 	node, guard := newTestPage(t)
 	var writer tableWriter

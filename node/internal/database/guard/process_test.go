@@ -73,16 +73,15 @@ func TestGuardIsPrepared(t *testing.T) {
 	s.eventually("the guard has the new database open", s.prepared)
 }
 
-// The guard (a node's watchdog process) blocks writers shortly before the lease expires, and unblocks them if
-// the node renews the lease in time. It blocks them earlier if the node is suspended.
+// The watchdog process blocks writers when the lease is about to expire, and unblocks them after a renewal. It
+// does the same when the node gets SIGSTOP and then SIGCONT.
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "slow")
 	s.eventually("the guard has the database open", s.prepared)
 	s.command("renew 8s")
 	s.eventually("writers are kept out", s.locked)
-	// Move the lease deadline 50s away, so that writers are blocked only if the node is suspended. The watchdog
-	// blocks them 10s before the deadline for a running node, and 55s before it for a suspended one.
+	// With 50s of lease left, writers are blocked only while the node is stopped by SIGSTOP.
 	s.command("renew 50s")
 	s.eventually("writers are let in again", func() bool { return !s.locked() })
 	s.wantWritable("the lease was renewed")
@@ -93,8 +92,8 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// The guard (a node's watchdog process) records on disk that it blocked writers too late, that is, more than
-// the safety margin after the lease deadline. The status of the node's next run shows that record.
+// If a long transaction makes the watchdog process miss its deadline for stopping writes, the node's status
+// shows that even after a restart.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")
@@ -117,9 +116,8 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// When the lease expires, the node's watchdog process waits for an application's open write transaction to
-// finish. The watchdog kills a hung node that holds the write lock, but here the application holds it, so the
-// node must survive.
+// An application's write transaction may outlast the lease. The watchdog process must wait for it to finish,
+// and must not kill the node as hung.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -128,7 +126,7 @@ func TestApplicationWrites(t *testing.T) {
 	s.eventually("the guard wants to fence", func() bool { return s.page.fenced() == 3 })
 	patient := bootTime() + testTiming.Lease
 	s.eventually("the guard's patience ends", func() bool { return s.page.beat() > patient+10*superviseInterval })
-	// The watchdog must not kill the node, because it is the application that holds the write lock.
+	// The node must survive, because the write lock belongs to the application.
 	s.wantAlive()
 	if got := s.write(); got != busy {
 		t.Errorf("another writer's write is %s", got)

@@ -44,8 +44,7 @@ func (w *world) elect() {
 	w.tracef("n%d stands, to begin after %d", up[0].id, w.target)
 }
 
-// stuck records that a candidate could not bring its file up to date, and ends its candidacy after the
-// fourth such failure. It does nothing for other nodes.
+// The stuck method counts a candidate's failure to catch up. The fourth failure ends the candidacy.
 func (w *world) stuck(n *node) {
 	if n.role != candidate {
 		return
@@ -56,20 +55,19 @@ func (w *world) stuck(n *node) {
 	}
 }
 
-// promote makes the node primary in a new epoch. If applications committed to the node's file after the end of
-// its log, promote logs those commits as one transaction in the new epoch.
+// promote makes the node primary in a new epoch. Any unlogged application commits in its file are logged as one
+// transaction.
 func (w *world) promote(n *node, o Observation) {
 	if w.synced != 0 && !w.isAncestor(w.synced, n.log.end) {
 		w.fail("a synced commit is lost: n%d leads from %d, without %d", n.id, n.log.end, w.synced)
 	}
 	w.epoch++
 	w.terms = append(w.terms, term{w.epoch, n.log.end})
-	// A failover can discard commits. If their only other copy is in a damaged database file, they are gone
-	// through no fault of lsnode. Do not let that loss fail the simulation.
+	// A commit that this failover discards may exist only in a damaged file. Such a loss is not lsnode's fault,
+	// so excuse it.
 	w.checkCommits(true)
 	last := w.entries[n.log.end]
-	// The new epoch starts at the current end of the WAL. That end cannot move, because the database is still
-	// read-only.
+	// No application can write yet, so this WAL position is a stable starting point for the new epoch.
 	at := w.endOf(n)
 	n.log.end = w.newEntry(entry{parent: n.log.end, epoch: w.epoch, txid: last.txid + 1, after: last.after, place: at})
 	n.role, n.captured = primary, at
@@ -107,8 +105,7 @@ func (w *world) sync() bool {
 	return false
 }
 
-// fenceByGuard simulates the guard, a watchdog process that makes the database file read-only after lsnode has
-// died. It does nothing if the node has no such guard pending.
+// fenceByGuard simulates the watchdog process, which makes the database read-only once after lsnode has died.
 func (w *world) fenceByGuard(n *node) {
 	if !n.guard {
 		return
@@ -125,8 +122,8 @@ func (w *world) start(n *node) {
 	n.up, n.role, n.open, n.lastQuarantined, n.repairedTo, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, walPosition{}, false, false
 }
 
-// die ends the node's lsnode process. If the guard argument is true, its watchdog process survives. If the node
-// was primary, the watchdog later makes the database file read-only.
+// die simulates the death of the node's lsnode process. The boolean says whether the watchdog process survives
+// to make a primary's database read-only.
 func (w *world) die(n *node, guard bool) {
 	n.guard = guard && n.open != nothing && n.role == primary && (n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny)
 	n.guarded = n.open

@@ -5,8 +5,8 @@ type Relation int
 
 // Results of [Classify].
 const (
-	// Absent means that the path has no file, an empty file, or the empty read-only database with which lsnode
-	// reserves the path.
+	// Absent means that there is no database: the file is missing, empty, or only a placeholder that lsnode
+	// created.
 	Absent     Relation = iota
 	Unreadable          // not a database that SQLite can read
 	Equal               // The file has exactly the content that the last logged commit produced.
@@ -42,10 +42,9 @@ func Classify(o Observation) Relation {
 		return Ahead
 	case o.MaybeDirty && o.WALContinues && !o.CapturedIntact && !o.ExtraCommits && o.Content == FewPagesDiffer:
 		return Damaged
-	// The file may have changes that this node has not replicated. Its WAL is new, so nothing proves that they
-	// are commits to this database. Trust them only if the counters in the file's header are plausible, and
-	// only in two cases. Either an operator made the file writable with "lsnode release", or the database
-	// cannot be restored in any other way.
+	// The WAL is new, so the changes cannot be verified, although the database header looks plausible. Accept
+	// them if an operator allowed writes with "lsnode release", or if there is no other way to restore the
+	// database.
 	case o.MaybeDirty && !o.WALContinues && o.HadFullLog && o.CountersPlausible && (o.Released || o.OnlyReplica && !o.LogSuffices):
 		return Ahead
 	case !o.MaybeDirty && o.Fenced && o.MatchesRecord:
@@ -74,21 +73,21 @@ const (
 	MoveAside
 	MarkDirty // record that applications may have written to the file
 	Fence     // make the file read-only for applications
-	// Quarantine saves a copy of the database file if it has data that the cluster lacks. It also removes
-	// commits that a failover discarded from the node's transaction log. If the file does not have those
-	// commits yet, they can stay in the log for a later step to apply and save.
+	// Quarantine saves a copy of the database file if it has data that the cluster lacks.
+	//
+	// It also cuts lost commits off the transaction log after a failover. That cut can be postponed until the
+	// file contains those commits, so that a copy preserves them.
 	Quarantine
 	Repair    // repair the file from the log or from another node
 	MarkClean // record that the file has no commits that the log lacks
 )
 
-// Additional actions that [DecidePrimary] returns. They apply only to a primary, where applications can write
-// to the database file.
+// Actions that only [DecidePrimary] returns.
 const (
 	// Capture accepts the file's current content as authoritative, and replicates it.
 	Capture Action = iota + 100
-	// HandOver passes the primary role to another node. The damaged database file then becomes read-only, which
-	// a repair requires.
+	// HandOver passes the primary role to another node, because a damaged file can be repaired only on a
+	// follower.
 	HandOver
 	// StepDown gives up the primary role because the database file cannot be trusted, for example after it was
 	// replaced. The file's new content is not replicated.
@@ -96,7 +95,7 @@ const (
 	ReportDamage // report the damage and continue
 )
 
-// String returns the action's name for log messages.
+// String returns a label for the action in log messages.
 func (a Action) String() string {
 	if a >= Capture {
 		return []string{"capture", "hand over", "give way", "report"}[a-Capture]
@@ -136,9 +135,8 @@ func Decide(o Observation) Action {
 	case o.MaybeDirty, relation == Other:
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
-		// The node's transaction log has all the pages that the database file needs. Apply them even if a
-		// failover has discarded the log's last commits. A later step preserves those commits by saving a copy
-		// of the file, so the file must contain them.
+		// Bring the file up to date from the local log. This includes commits that the cluster lost in a
+		// failover, so that a later backup of the file preserves them.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine
@@ -160,8 +158,8 @@ func DecidePrimary(o Observation, sole bool) Action {
 	case sole && o.Path == SameFile && (relation == Damaged || relation == Unreadable):
 		return ReportDamage
 	case sole:
-		// No other node can take over as primary, so this node has to keep running. It accepts whatever the
-		// file now contains.
+		// The database file was changed or replaced unexpectedly. No other node can take over, so accept the
+		// new content.
 		return Capture
 	case relation == Damaged && o.Path == SameFile:
 		return HandOver

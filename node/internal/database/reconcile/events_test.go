@@ -6,8 +6,8 @@ type event struct {
 	do   func(w *world, n *node) bool // returns false if the event is not possible now
 }
 
-// busy is the number of events in which an application commits. They must come first in the list below, because
-// the simulation picks its first entries more often.
+// The first three entries of the events list are application commits. The simulation picks them more often than
+// the rest.
 const busy = 3
 
 var events = []event{
@@ -128,18 +128,18 @@ var events = []event{
 	})},
 }
 
-// atRest reports whether a node's database file has no application writes that are missing from the node's
-// transaction log. The file must match that log, and be a read-only replica or belong to a running primary. The
-// simulation injects page corruption only into such files. Elsewhere, lsnode could mistake it for an
-// application's write.
+// atRest reports whether a node's database matches its transaction log and is either a read-only replica or a
+// running primary.
+//
+// The simulation corrupts pages only in this state. In other states, corruption could pass for an application's
+// write.
 func (w *world) atRest(n *node) bool {
 	c, closed := w.viewOf(n.atPath)
 	return n.log.end != 0 && c == w.end(n) && (closed && !n.rec.maybeDirty || n.up && n.role == primary)
 }
 
-// byOperator restricts when a destructive event, such as an operator's mistake or a disk fault, may hit a node.
-// The returned event does nothing unless the other data nodes have intact databases with every synced commit.
-// lsnode's guarantees likewise assume that a majority of the nodes keep their disks.
+// byOperator wraps a simulated operator mistake or disk fault, so that it strikes only while enough other nodes
+// have intact data. lsnode guarantees nothing otherwise.
 func byOperator(do func(w *world, n *node) bool) func(w *world, n *node) bool {
 	return func(w *world, n *node) bool {
 		whole := 0
@@ -164,8 +164,8 @@ func (w *world) other() int {
 	// The operator restores the simulation's most recent backup, exactly as it was taken.
 	case kind == 0 && w.backup != (content{}):
 		return w.makeFile(databaseFile{pages: w.backup, fenced: w.backupClosed, foreign: true})
-	// The operator restores a backup that an application modified after it was taken. Sometimes the file is
-	// marked read-only, as if it came from another host whose lsnode had died.
+	// The operator restores a backup that has since been modified. Sometimes its header has lsnode's read-only
+	// flag.
 	case kind == 1 && w.backup != (content{}):
 		to := w.backup
 		to[1] = w.newImage()
@@ -177,8 +177,8 @@ func (w *world) other() int {
 	return w.makeFile(databaseFile{pages: w.newDatabase(), foreign: true, resized: w.pick(3) == 0})
 }
 
-// copied returns a random file for an operator to copy over the database. The file is marked read-only only if
-// it is an unmodified backup of a read-only database.
+// The copied method returns a random file for an operator to copy over the database. It clears the read-only
+// flag, except in an unmodified backup.
 func (w *world) copied() databaseFile {
 	from := w.files[w.other()]
 	from.fenced = from.fenced && from.pages == w.backup
@@ -229,8 +229,8 @@ func (w *world) restoreBackup(n *node) bool {
 		if n.atPath.file != file {
 			return
 		}
-		// lsnode must not open the restored database file before the operator has also restored its WAL.
-		// Opening it creates a wal-index that hides the commit in that WAL.
+		// The backup's last commit is in a WAL that the operator restores only now. If lsnode has already
+		// opened the database, SQLite never reads that WAL.
 		if n.atPath.wal >= 0 && n.open == n.atPath {
 			w.states[later].excused = true
 			w.fail("a backup's WAL is not seen: n%d has opened the first file", n.id)

@@ -8,10 +8,11 @@ const pageCount = 3
 
 type content [pageCount]int32
 
-// Special values that take the place of an index into world.files:
+// Special values in place of an index into world.files:
 //
 //   - none: there is no file.
-//   - held: lsnode has reserved the path with an empty read-only database.
+//   - held: the file is a read-only placeholder, which keeps applications from creating a database of their
+//     own.
 const (
 	none = -1
 	held = -2
@@ -30,8 +31,8 @@ type databaseFile struct {
 	released bool // has the extended attribute that "lsnode release" sets
 	garbage  bool // not a valid database
 	resized  bool // has a different page size than the cluster's database
-	// foreign is set if the file's content came from an operator or a new application database, not from the
-	// cluster. The simulated lsnode cannot see this field.
+	// foreign is set if the content came from outside the cluster. Only the test harness knows this, not the
+	// simulated node.
 	foreign bool
 	// mixed is set if the file may combine pages of two databases, for example because another file's WAL was
 	// checkpointed into it. Only the invariant checks use this field.
@@ -46,16 +47,16 @@ type walFile struct {
 	commits []commit
 	copied  int // number of commits checkpointed into the database file
 	synced  int // number of commits that are durable
-	// Index of the database file that this WAL belongs to. It is set to -1 (none) once the WAL is mixed with
-	// another database's pages. The simulated lsnode cannot see this field.
+	// The index of the database file that this WAL belongs to, or -1 once the WAL has been used with a
+	// different database. The simulated node cannot see this field.
 	of int
 
 	// disagrees is set if the wal-index lists frames that the WAL lacks. lsnode then cannot commit the header
 	// change that makes the database read-only.
 	disagrees bool
 	revoked   bool // lsnode made the wal-index unusable, to lock all connections out
-	// fenced is set once lsnode has tried its last resort for stopping writers, which is to invalidate the
-	// wal-index. If an application commits to this WAL afterwards, the simulation fails.
+	// fenced is set once lsnode has tried to stop all writes by invalidating the wal-index. A later application
+	// commit fails the simulation.
 	fenced bool
 }
 
@@ -67,8 +68,7 @@ type commit struct {
 	// fenced is the value of the read-only flag in the database header that this commit writes. It is ignored
 	// if the commit does not write the header page.
 	fenced bool
-	// own is set if lsnode wrote the commit, either to change the read-only flag or to apply a replicated
-	// transaction.
+	// The own flag is set if lsnode made the commit, rather than an application.
 	own bool
 }
 
@@ -206,8 +206,7 @@ func (w *world) commit(p pair, page int, header, keep bool) {
 	if w.wals[p.wal].of != p.file {
 		w.wals[p.wal].of = none
 	}
-	// Record the commit, so that the simulation fails if it is lost. No such promise applies if the database
-	// was already corrupt, or was paired with a different database's WAL.
+	// Require this commit to survive, unless the database was already corrupt or had another database's WAL.
 	w.newState(parent, to, parent != 0 && w.wals[p.wal].of != none)
 	w.write(p.wal, commit{mask: differing(from, to), pages: to}, keep)
 }

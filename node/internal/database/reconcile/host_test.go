@@ -1,8 +1,7 @@
 package reconcile
 
-// application simulates an application's commit on its existing connection or a new one, and reports whether it
-// succeeded. If the last argument is true, the application disconnects after the commit. If the node has no
-// database file, the application instead creates one and stays connected.
+// The application method simulates an attempt to commit, and reports whether it succeeded. If there is no
+// database file, it creates one instead.
 func (w *world) application(n *node, page int, header, ends bool) bool {
 	if n.app == nothing {
 		switch {
@@ -23,8 +22,8 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 		n.app = n.atPath
 	}
 	p := n.app
-	// The application still has a database file open that has since been replaced, and its WAL no longer
-	// matches that file. Disconnect the application instead of committing.
+	// The application's connection is stale: it uses a replaced database file with a mismatched WAL. Disconnect
+	// instead of committing.
 	if w.wals[p.wal].of != p.file && p.file != n.atPath.file {
 		n.app = nothing
 		return false
@@ -67,16 +66,15 @@ func (w *world) disconnect(n *node) bool {
 	if n.up && n.open.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}
-	// If lsnode has made the wal-index unusable, the closing connection can neither checkpoint nor remove the
-	// WAL.
+	// With an invalidated wal-index, SQLite can neither checkpoint nor remove the WAL on close.
 	if w.wals[p.wal].revoked {
 		return true
 	}
 	w.checkpoint(p)
 	if n.atPath.wal == p.wal {
 		n.atPath.wal = none
-		// SQLite deletes the WAL by name. If the database file was replaced while the application had it open,
-		// the deleted WAL belonged to the new file. Count that as outside interference with the node's files.
+		// On close, SQLite deletes the WAL by name. If the database was replaced meanwhile, that destroys the
+		// new database's WAL, which counts as an external fault.
 		if n.atPath.file != p.file {
 			n.acts++
 		}

@@ -8,9 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/sim/simtest"
 )
 
-// disagreement is an event that truncates a WAL while its wal-index stays in use. Frames that were not
-// checkpointed are lost. It tests how lsnode stops writers when its usual method fails: with such a WAL, it
-// cannot commit the database's read-only flag.
+// The disagreement event truncates a WAL that is in use, losing its uncheckpointed frames. lsnode normally
+// stops writers with a commit, so this event tests its fallback.
 var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *node) bool {
 	if !n.up || n.open == nothing || n.open != n.atPath || w.wals[n.atPath.wal].disagrees {
 		return false
@@ -21,9 +20,8 @@ var disagreement = event{"WAL and index disagree", byOperator(func(w *world, n *
 	return true
 })}
 
-// randomScheduleWithDisagreement runs one random simulation in which a WAL may also be truncated while its
-// wal-index is in use. It is separate from randomSchedule so that the seeds recorded for that function stay
-// valid.
+// randomScheduleWithDisagreement runs a random simulation that may also truncate a WAL in use. Adding that
+// event to randomSchedule would change the outcome of seeds that other tests hard-code.
 func randomScheduleWithDisagreement(seed uint64, r *rules, trace func(string)) *world {
 	c := random{rand.New(rand.NewPCG(seed, 13))}
 	w := newWorld(r, c, seed%3 == 0, trace)
@@ -38,9 +36,8 @@ func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// closeDisagreeing handles a database whose WAL lacks frames that its wal-index lists. It locks clients out,
-// quarantines the content, and finally closes the file. Each call performs one step, so that a crash can follow
-// any step.
+// closeDisagreeing simulates recovery from a truncated WAL: lock clients out, save a copy, and close the file.
+// Each call performs one step, so that the simulation can crash the node between steps.
 func (w *world) closeDisagreeing(n *node) {
 	c, _ := w.viewOf(n.open)
 	switch {

@@ -2,10 +2,10 @@ package reconcile
 
 import "slices"
 
-// checkCommits checks that every acknowledged application commit can still be recovered from some node's file,
-// log or quarantine. If the argument is false, a missing commit fails the simulation. If it is true, missing
-// commits are instead exempted from later checks. Callers pass true after events that may legitimately destroy
-// data, such as disk faults.
+// checkCommits fails the simulation if an acknowledged commit can no longer be recovered from any node.
+//
+// After an event that may legitimately destroy data, such as a disk fault, callers set excuse. Missing commits
+// are then exempted from this and later checks.
 func (w *world) checkCommits(excuse bool) {
 	w.resetFound()
 	for _, n := range w.nodes {
@@ -27,8 +27,8 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound starts a new search for the database versions that still exist. It clears w.found, and then adds
-// the versions that are in quarantine, in files that lsnode renamed, or in the cluster's history.
+// resetFound restarts the search for surviving commits. It begins with those in the cluster's history and in
+// the copies that nodes have set aside.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {
@@ -44,9 +44,8 @@ func (w *world) resetFound() {
 	}
 }
 
-// markRecoverable records in w.found which commits survive in a node's database file. A commit also survives if
-// replaying a transaction log onto the file would restore it. The node's own log can serve for that. So can
-// another node's log, if the two logs overlap and no failover has discarded the other's entries.
+// markRecoverable marks the commits that can be recovered from a node's database file. This includes commits
+// that replaying a transaction log would restore, even a compatible log from another node.
 func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	if w.files[p.file].garbage {
 		return
@@ -74,17 +73,15 @@ func (w *world) markRecoverable(of *node, p pair, stays bool) {
 	}
 }
 
-// markFound records in w.found that the database version with content c has not been lost. The same then holds
-// for all earlier versions from which it was derived.
+// markFound records that the commit that produced content c has survived, along with all its ancestors.
 func (w *world) markFound(c content) {
 	for s := w.byContent[c]; s != 0; s = w.states[s].parent {
 		w.found[s] = true
 	}
 }
 
-// markFoundByPages looks for commits that survive in c, the pages of a damaged database file. A commit survives
-// if c still has every page that it wrote. Survivors are recorded in w.found. If the file is not damaged,
-// markFoundByPages does nothing.
+// markFoundByPages salvages commits from a damaged database file. A commit counts as surviving if every page
+// that it wrote is intact.
 func (w *world) markFoundByPages(c content) {
 	if w.byContent[c] != 0 {
 		return
@@ -109,17 +106,18 @@ func (w *world) checkAllFound(excuse bool) {
 	}
 }
 
-// excuseHidden allows the database version c to be lost without failing the simulation. It is called when an
-// operator copies c over a database whose WAL still has uncheckpointed commits. SQLite then reads a mix of old
-// and new pages, which lsnode cannot tell from disk damage.
+// excuseHidden lets the simulation lose the commit that produced content c.
+//
+// It is used when an operator overwrites a database that has a live WAL. The resulting mix of pages looks like
+// disk damage, so lsnode may repair it.
 func (w *world) excuseHidden(c content) {
 	if s := w.byContent[c]; s != 0 {
 		w.states[s].excused = true
 	}
 }
 
-// checkReaders checks that readers of each caught-up follower see a state that was logged. It skips
-// followers whose files were changed externally after they caught up.
+// checkReaders checks that each caught-up follower shows a state that some primary has published. It skips
+// followers whose files were tampered with after catching up.
 func (w *world) checkReaders() {
 	for _, n := range w.nodes {
 		if !n.up || !n.ready || n.acts != n.acted || n.role != follower || n.atPath.file < 0 {
@@ -132,13 +130,12 @@ func (w *world) checkReaders() {
 	}
 }
 
-// finalCheck runs at the end of a simulation, and checks that no synced commit was lost.
+// finalCheck ends a simulation by checking that no commit confirmed by a majority was lost.
 //
-// If all nodes survived, it also checks the other acknowledged commits, except those that are allowed to be
-// lost. Each must be in the cluster's database or in a file that lsnode set aside.
+// If all nodes survived, every other acknowledged commit must be recoverable too, unless an injected fault
+// excuses its loss.
 //
-// For the statistics, it counts the commits that the cluster's database lacks, and the files that were
-// quarantined needlessly.
+// It also updates the statistics.
 func (w *world) finalCheck() {
 	w.resetFound()
 	if len(w.living()) == len(w.nodes) {

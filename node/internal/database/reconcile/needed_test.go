@@ -47,9 +47,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// Each reconciliation rule in this test's table is useful, although safety does not depend on it. With the rule
-// disabled, the simulations must produce more of one undesirable outcome: databases that need an operator to
-// recover, unnecessary quarantined copies, or commits left out of the cluster's history.
+// Some of the rules for repairing a database file are not needed for safety, but limit the harm. Disabling any
+// of them must make the simulation's statistics worse.
 func TestEachRuleHelps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// adopt makes the first node a primary that has just started to replicate an application's file. No other
-// node has a log, a state record or a file yet.
+// adopt sets up a cluster that has just started to replicate a new database. The first node is primary, and the
+// others have nothing yet.
 func (w *world) adopt() {
 	for _, n := range w.nodes[1:] {
 		n.log, n.rec, n.atPath = logFile{}, record{file: none}, nothing
@@ -28,7 +28,6 @@ func randomScheduleForNewDatabase(seed uint64, r *rules, trace func(string)) *wo
 	return w.runRandom(c)
 }
 
-// The invariants of TestNoViolation also hold while a new database is first copied to the followers. During
-// that time, the only node that has the database may die. Applications on other nodes may also create their own
-// files at the replicas' paths.
+// The simulation's safety checks must hold while a new database is first copied to the followers. Meanwhile its
+// only holder may die, or applications may create rival files on other nodes.
 func TestNewDatabase(t *testing.T) { tryMany(t, randomScheduleForNewDatabase, 5000, 1_000_000) }

@@ -31,8 +31,7 @@ type node struct {
 
 	// The fields from here on describe the host.
 	//
-	// app holds the files that the application has open. Both of its indexes are -1 while the application is
-	// disconnected.
+	// app is the database file and WAL that the application has open, or nothing if it is disconnected.
 	app             pair
 	reader          pair // files that a long-running reader has open
 	mark            int  // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
@@ -40,7 +39,7 @@ type node struct {
 	// guard is set while a watchdog process has work pending: lsnode has died, and the watchdog is about to
 	// make the database read-only.
 	guard bool
-	// guarded holds the files that lsnode had open when it died. Its watchdog process makes them read-only.
+	// The database file and WAL that the simulated watchdog makes read-only after lsnode dies.
 	guarded pair
 	witness bool  // votes, but has no database
 	dead    bool  // permanently down
@@ -59,17 +58,15 @@ type node struct {
 	open     pair        // files that lsnode has open
 	locked   bool        // lsnode holds SQLite's write lock on the open files
 	captured walPosition // how far the primary has copied the WAL into its log
-	// unproven is set while a new primary replicates changes that it takes on trust. It found them in its
-	// database file, and the WAL does not prove that they are commits to this database.
+	// unproven is set while a new primary replicates changes that it cannot verify. They could come from an
+	// unrelated file that an operator swapped in.
 	unproven        bool
 	lastQuarantined content // content most recently quarantined
-	// repairedTo is the transaction log entry that the database file matches after it was copied from another
-	// node or the archive. It is 0 if there was no such copy, or once the node has dealt with it. If the node's
-	// own log lacks that entry, the node restarts its log from the entry.
+	// repairedTo is the log entry of a database copy that the node has just downloaded, or 0. The node's next
+	// step clears it, and restarts the local log from that entry if necessary.
 	repairedTo int32
 	ready      bool
-	// acted is the value of the acts counter when this follower last caught up. If the two differ, something
-	// outside lsnode has changed the files since then.
+	// The number of external changes to this follower's files at the time it last caught up.
 	acted int
 }
 
@@ -134,9 +131,8 @@ func (w *world) observe(n *node) (o Observation, c content, marked bool) {
 	return w.rules.weakenObservation(o), c, marked
 }
 
-// continues checks whether a node's open files still agree with its transaction log. The first result is true
-// if the current WAL is the one that the log's last commit came from. The second is true if, in addition, the
-// pages of the main database file are undamaged.
+// The continues method makes two checks on a node's open files. The first is that the last logged commit came
+// from the current WAL. The second is that the main file is also undamaged.
 func (w *world) continues(n *node) (continues, below bool) {
 	f, l, at := &w.files[n.open.file], &w.wals[n.open.wal], w.capturedUpTo(n)
 	switch {
@@ -156,14 +152,13 @@ func (w *world) continues(n *node) (continues, below bool) {
 		for i, c := range l.commits {
 			switch {
 			case c.mask&(1<<page) == 0:
-			// The WAL commit c is newer than the node's transaction log. A checkpoint may already have copied
-			// its pages to the database file, so accept those versions too.
+			// This commit is not logged yet, but may be checkpointed. Finding its page in the main file is not
+			// damage.
 			case i >= at.count:
 				right = right || f.pages[page] == c.pages[page]
 			default:
-				// The WAL commit c is in the node's transaction log. If c has been checkpointed, expect its
-				// version of the page in the database file. If not, SQLite reads the page from the WAL, so the
-				// file's version does not matter.
+				// This commit is logged. Once it is checkpointed, the main file must have the page that it
+				// wrote. Until then, SQLite reads that page from the WAL.
 				want, right = c.pages[page], right || i >= l.copied
 			}
 		}
@@ -182,9 +177,8 @@ func (w *world) capturedUpTo(n *node) walPosition {
 	return w.lastHere(n)
 }
 
-// lastHere returns the WAL position of the last commit in n's transaction log. A new primary adds an empty
-// entry to the log, which has a position in that primary's own WAL. lastHere skips such entries if they come
-// from another host.
+// lastHere returns the WAL position at which n's transaction log ends. It skips empty entries from other hosts,
+// because their positions refer to a different WAL.
 func (w *world) lastHere(n *node) walPosition {
 	e := n.log.end
 	for e != n.log.begin && w.entries[e].mask == 0 && w.entries[e].place.boot/100 != n.boot/100 {
@@ -211,8 +205,7 @@ func (w *world) step(n *node) {
 	}
 	a := w.rules.weakenAction(o, Decide(o))
 	if n.role == follower && w.primary == none && a != CloseReplaced && a != MarkDirty && a != Fence && a != CreatePlaceholder {
-		// Without a primary, a follower cannot tell which of its commits are still valid, so repairs must wait.
-		// It may only close a replaced database file or take steps to keep applications from writing.
+		// Repairs must wait for a primary, because a follower alone cannot tell which of its commits are valid.
 		return
 	}
 	w.traceAction(n, o, a, c)
@@ -259,8 +252,8 @@ func (w *world) step(n *node) {
 func (w *world) lead(n *node, o Observation, c content) {
 	if is := Classify(o); o.Path == SameFile && o.Fenced && (is == Equal || is == Ahead) {
 		n.ready = false
-		// The file is about to become writable. Record that in the node's metadata first, and allow writes in a
-		// later step.
+		// Record that the file may be modified before making it writable. These are separate simulation steps,
+		// so that a crash can occur between them.
 		if is == Equal && !o.MaybeDirty && !w.rules.lateRecord {
 			n.rec = w.recordOf(n, true)
 			n.rec.end = 0
@@ -301,13 +294,11 @@ func (w *world) lead(n *node, o Observation, c content) {
 	}
 }
 
-// strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. Either of two
-// signs suffices:
+// strayWAL reports whether the database file was replaced while the old file's WAL stayed behind. Either sign
+// suffices:
 //
-//   - The database appears read-only, but the header page in the main file matches none of the header pages in
-//     the WAL.
-//   - The node has replicated commits from this WAL, but its stored metadata describes a different database
-//     file.
+//   - The WAL marks the database as a read-only replica, but no header page in the WAL matches the main file's.
+//   - The WAL is known to the node, but the main file is not.
 func (w *world) strayWAL(n *node, o Observation, marked bool) bool {
 	header := w.files[n.open.file].pages[0]
 	own := slices.ContainsFunc(w.wals[n.open.wal].commits, func(c commit) bool { return c.mask&1 != 0 && c.pages[0] == header })
@@ -324,12 +315,10 @@ func (w *world) recordOf(n *node, open bool) record {
 	return r
 }
 
-// mark commits a header page that makes the database read-only, or writable if the second argument is false.
+// The mark method sets or clears the database's read-only flag with a commit. If the WAL is too damaged for a
+// commit, it locks all connections out instead.
 //
-// When it makes the database read-only, it also sets the flag directly in the main file. If the main file later
-// lacks the flag, lsnode knows that it was overwritten.
-//
-// If the WAL and its wal-index disagree, no commit is possible, and mark locks all connections out instead.
+// The flag is also set directly in the main file, so that lsnode can detect a later overwrite of that file.
 func (w *world) mark(p pair, closed bool) {
 	if w.wals[p.wal].disagrees {
 		w.revoke(p.wal)
@@ -362,9 +351,8 @@ func (w *world) closeReplaced(n *node) {
 	}
 }
 
-// elsewhere reports whether n's database file, whose pages are c, could be deleted without losing data. The
-// file must match a commit in n's transaction log, and no failover may have discarded any part of that log.
-// Another running node must also be able to supply a replica.
+// The elsewhere method reports whether n's database content is also available from another running node. If so,
+// deleting n's file loses nothing.
 func (w *world) elsewhere(n *node, c content) bool {
 	is, _ := w.compare(n.log, c)
 	return is >= EarlierState && w.cutOf(n.log) == n.log.end && (w.source(n) != nil || w.rules.trustDead)

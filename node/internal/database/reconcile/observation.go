@@ -7,8 +7,8 @@ type PathState int
 
 // Values of [Observation.Path].
 const (
-	// SameFile is the normal state: the path leads to the database file that this node has open. Before the
-	// node has opened one, any non-empty file counts, except a [Placeholder].
+	// SameFile is the normal state: the path holds a real database file. If this node has the database open, it
+	// is that same file.
 	SameFile    PathState = iota
 	NoFile                // no file, or an empty one
 	Placeholder           // an empty read-only database that lsnode created to reserve the path
@@ -23,9 +23,8 @@ type Content int
 // Values of [Observation.Content].
 const (
 	Differs Content = iota // The file matches no position in the log, or was not compared.
-	// FewPagesDiffer means that the database file is up to date but slightly damaged. Typically one or two
-	// pages are wrong, and page 1 is intact. The value also covers damage that readers cannot see, because the
-	// WAL has newer versions of the damaged pages.
+	// FewPagesDiffer means that the database file is up to date except for slight damage, typically to one or
+	// two pages other than page 1. The damage may be invisible to readers.
 	FewPagesDiffer
 	EarlierState // The file has the content that an earlier logged commit produced.
 	AtLogEnd     // The file has exactly the content that the last logged commit produced.
@@ -39,9 +38,10 @@ type Observation struct {
 	// waits before it acts on unexpected content.
 	Quiescent bool
 	Readable  bool // Readable is set if SQLite can read the file as a database.
-	// Fenced is set if the database header marks the database read-only. For a replica, a mark in the WAL alone
-	// does not count, because another file may have been copied over the main file. It does count if
-	// applications may have written to the database (see MaybeDirty).
+	// Fenced is set if the database header marks the database read-only.
+	//
+	// Unless MaybeDirty is set, the main file itself must have the mark. A mark in the WAL could be left over
+	// from a file that was overwritten.
 	Fenced bool
 	// MaybeDirty is set if this node's stored metadata about the file says that applications may have written
 	// to it.
@@ -53,21 +53,18 @@ type Observation struct {
 	Tampered bool
 	// Released is set if an operator has made the file writable with "lsnode release".
 	Released bool
-	// HadFullLog is set if the database file is known to have once contained every commit in the node's
-	// transaction log. That is known if the two matched at a clean shutdown. It is also known if the node read
-	// the log's last commit from this file and the host has not rebooted since.
+	// HadFullLog is set if every logged commit is known to have reached this file. A reboot without a clean
+	// shutdown clears it, because the file may have lost unsynced writes.
 	HadFullLog bool
-	// WALContinues is set if the last logged commit was read from the file's current WAL, as the WAL's salts
-	// and checksums show.
+	// WALContinues is set if the WAL is still the one from which the last logged commit was read. Its salts and
+	// checksums prove this.
 	WALContinues bool
-	// CapturedIntact is set if the database file's pages still match the checksums in the node's records.
-	// Changes made by newer commits in the WAL do not count as mismatches. The check may cover only a sample of
-	// the pages.
+	// CapturedIntact is set if a checksum check found no damage in the pages that are already logged. The check
+	// may cover only a sample.
 	CapturedIntact bool
 	ExtraCommits   bool // ExtraCommits is set if the file has commits beyond the end of the log.
-	// CountersPlausible is set if the change counter and schema cookie in the file's header are consistent with
-	// the logged values. Neither may be lower than its logged value, and the cookie may not be far higher.
-	// Otherwise the file is probably an old backup or another database.
+	// CountersPlausible is false if the header's change counter or schema cookie suggests an old backup or
+	// another database. The signs are a value that has decreased, or a huge jump in the cookie.
 	CountersPlausible bool
 	Content           Content
 	// LogSuffices is set if the log alone can bring the file up to date, because it has the current version of
@@ -76,8 +73,7 @@ type Observation struct {
 	// DivergedTail is set if the log ends with commits that are not in the cluster's history, because a
 	// failover left them behind.
 	DivergedTail bool
-	// Promoting is set if this node is about to become primary and its transaction log already ends at the
-	// commit from which it will continue. It is false while the node is still catching up.
+	// Promoting is set if this node is about to become primary and has finished catching up.
 	Promoting   bool
 	OnlyReplica bool // OnlyReplica is set if no other reachable node has a replica.
 }

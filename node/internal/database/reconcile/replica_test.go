@@ -1,7 +1,7 @@
 package reconcile
 
-// alone reports whether no other running node has a usable replica. A replica is usable if its node can bring
-// it up to date from the local transaction log. It does not count if a failover has discarded part of that log.
+// The alone method reports whether no other running node can produce an up-to-date replica from its own file
+// and log. Nodes whose logs have diverged from the cluster are ignored.
 func (w *world) alone(n *node) bool {
 	for _, o := range w.nodes {
 		if o == n || !o.up || o.atPath.file < 0 || o.log.end == 0 || w.files[o.atPath.file].garbage {
@@ -35,8 +35,8 @@ func (w *world) source(n *node) (best *node) {
 	return best
 }
 
-// seedPosition returns the position, as a log entry, of the database copy that n could download now. The copy
-// comes from another node, or else from the archive. The result is 0 if neither can supply one.
+// seedPosition returns the newest log entry in the database copy that n could download from a peer or the
+// archive. It returns 0 if no copy is available.
 func (w *world) seedPosition(n *node) int32 {
 	if s := w.source(n); s != nil {
 		return s.log.end
@@ -69,8 +69,8 @@ func (w *world) fetch(n *node) {
 func (w *world) repair(n *node, o Observation, c content) {
 	if n.log.end != 0 && !o.MaybeDirty && !w.files[n.open.file].foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)]) {
 		for s := w.byContent[c]; s != w.byContent[w.end(n)]; s = w.states[s].parent {
-			// A power loss left the replica with commits that its log no longer has. The repair overwrites
-			// those commits, so exempt them from the check for lost commits.
+			// A power loss cut these commits from the local log but left them in the replica. This repair is
+			// allowed to overwrite them.
 			w.states[s].excused = true
 		}
 	}
@@ -102,8 +102,8 @@ func (w *world) apply(n *node, to, from content) {
 	w.markHealed(n)
 	mask := differing(from, to)
 	if l := &w.wals[n.open.wal]; l.copied == len(l.commits) && !w.rules.bareWAL {
-		// The first commit in a replica's WAL must include the header page (page 0 in this model). That page
-		// has the flag that makes the file read-only.
+		// Start each WAL of a replica with the header page, which has the read-only flag. If the database file
+		// is later replaced, that flag exposes the WAL as a leftover.
 		mask |= 1
 	}
 	w.write(n.open.wal, commit{mask: mask, pages: to, fenced: true, own: true}, false)
@@ -164,8 +164,8 @@ func (w *world) proceed(n *node, o Observation) {
 	}
 }
 
-// follow moves n one log entry closer to the entry given as goal. If no other node's log can supply the next
-// entry, follow repairs n's file from another node or the archive instead.
+// follow advances a node by one log entry toward the goal. If no peer has that entry, it copies the database
+// instead.
 func (w *world) follow(n *node, goal int32) {
 	if w.pull(n, goal) {
 		return

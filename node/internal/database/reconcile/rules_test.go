@@ -7,21 +7,21 @@ type rules struct {
 	noEarlier, anyCounters, giveWayDamaged, noHold, noWait, noSuspect, cutAtOnce, captureNothing bool
 	anyClosed, noKeep, trustPath, anyWhole, forgetOdd, noLast, lateRecord, anyCommits            bool
 
-	// Each of these fields makes a node careless when it inspects its database file:
-	//   - anySalt: accept a WAL whose salt differs from the one in the node's transaction log.
-	//   - anyFrame: accept a WAL whose last replicated frame has a different checksum now.
-	//   - notBelow: do not check the pages of the main file for damage.
-	//   - markInWAL: believe a read-only flag in the WAL, even if the main file lacks it.
-	//   - keepWAL: keep a WAL that belongs to an earlier file at the same path.
+	// Each of these fields disables one safety check, so that a test can show that the check is needed:
+	//   - anySalt: the WAL's salt matches the transaction log.
+	//   - anyFrame: the checksum of the last replicated WAL frame is unchanged.
+	//   - notBelow: the main file's pages are undamaged.
+	//   - markInWAL: the main file is marked read-only, and not just the WAL.
+	//   - keepWAL: the WAL is not left over from a replaced file.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
-	// Each of these fields makes a node do something unsafe:
-	//   - dropNameless: close a deleted or replaced database file without saving it in quarantine.
-	//   - bareWAL: omit the header page from the first commit in a replica's WAL.
-	//   - trustDead: assume that another node can supply a replica, even if no running node can.
-	//   - staleWAL: leave the WAL of a replaced file next to the new file.
-	//   - closeAny: make a file read-only without first recording that applications may have written to it.
+	// Each of these fields injects one bug into the simulated node:
+	//   - dropNameless: close a deleted or replaced database without saving a copy.
+	//   - bareWAL: start a replica's WAL without the header page that marks it read-only.
+	//   - trustDead: count on another node's replica even if that node is down.
+	//   - staleWAL: leave a replaced file's WAL next to the new file.
+	//   - closeAny: make a file read-only without first recording that it may be modified.
 	//   - repairOpen: repair the primary's file while applications can write to it.
-	//   - markInWALAlone: set the read-only flag only in the WAL, and not in the main file.
+	//   - markInWALAlone: mark the database read-only in the WAL but not in the main file.
 	dropNameless, bareWAL, trustDead, staleWAL, closeAny, repairOpen, markInWALAlone bool
 
 	// noRevoke disables the last resort for stopping writers. If a node cannot commit the database's read-only
@@ -29,8 +29,8 @@ type rules struct {
 	noRevoke bool
 }
 
-// weakenObservation simulates a node that skips the checks that r turns off. It falsifies the matching facts in
-// o, the result of inspecting a database file.
+// weakenObservation simulates disabled safety checks by falsifying what a node observed about its database
+// file.
 func (r *rules) weakenObservation(o Observation) Observation {
 	if r.noEarlier && o.Content == EarlierState {
 		o.Content = Differs
@@ -44,8 +44,7 @@ func (r *rules) weakenObservation(o Observation) Observation {
 	return o
 }
 
-// weakenAction simulates a node that ignores the rules that r turns off. It takes the correct action for a
-// database file, and returns what such a node would do instead.
+// weakenAction simulates disabled rules by replacing the correct action with a faulty one.
 func (r *rules) weakenAction(o Observation, a Action) Action {
 	switch {
 	case a == CreatePlaceholder && r.noHold:

@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// sole models a cluster with only one voter, whose database always stays writable. It holds the pages of the
-// database file, and the pages as the node last logged them.
+// The sole type models a one-voter cluster, whose database always stays writable.
 type sole struct {
 	file, log content
 	// before holds the versions of the database that the node has replicated so far. The simulation uses them
@@ -15,7 +14,8 @@ type sole struct {
 	images    int32
 	rotten    uint8 // bit set of pages that changed without a commit
 	committed uint8 // bit set of pages changed by commits that are not logged yet
-	// built is set once an application has built on corrupt data, by committing a change to a corrupt page.
+	// The built flag means that an application has committed a change to a corrupt page. The corruption then
+	// looks like part of a commit.
 	built    bool
 	replaced bool // the file was replaced with an old backup or another database
 }
@@ -45,10 +45,8 @@ func (s *sole) happen(c chooser) {
 	}
 }
 
-// capture simulates the primary checking its database file for changes, and returns the action that
-// DecidePrimary chooses. If the action accepts the file, all its pages are copied to the transaction log. If
-// the action reports damage, only the pages that applications wrote are copied, which keeps the damage out of
-// the log.
+// capture simulates one check of the primary's database file, and returns the action that DecidePrimary chose.
+// It logs the changed pages, but leaves out those recognized as corrupt.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -74,9 +72,8 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A cluster's only voter never steps down. It accepts its file as the database even if the file was replaced
-// with an older copy. When the node reports corrupt pages, it does not replicate them, so the archive retains
-// their intact versions.
+// A cluster's only voter never steps down, even if its database is replaced with an older copy. It also never
+// logs a page that it has recognized as corrupt.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

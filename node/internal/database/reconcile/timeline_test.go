@@ -18,8 +18,7 @@ type entry struct {
 type walPosition struct {
 	salt  int32
 	count int // number of commits in the WAL up to this position
-	// id identifies the WAL commit that ends at this position. A real WAL uses its running checksum for that
-	// purpose.
+	// id identifies the last commit up to this point. It stands in for a real WAL's running checksum.
 	id   int32
 	file int
 	boot int32 // Boot ID: boot/100 identifies the host, and boot%100 counts its reboots.
@@ -42,8 +41,7 @@ func (w *world) isAncestor(e, to int32) bool {
 	return e != 0 && e == to
 }
 
-// onTimeline reports whether log entry e is part of the cluster's history, which means that no failover has
-// discarded it. Every later epoch must start from e or from an entry that builds on e.
+// onTimeline reports whether log entry e has survived every failover since it was written.
 func (w *world) onTimeline(e int32) bool {
 	for _, t := range w.terms {
 		if t.epoch > w.entries[e].epoch && !w.isAncestor(e, t.start) {
@@ -53,7 +51,8 @@ func (w *world) onTimeline(e int32) bool {
 	return true
 }
 
-// cutOf returns the newest entry in log l that no failover has discarded, or 0 if there is none.
+// cutOf returns the newest entry of a node's log that is still part of the cluster's history, or 0 if there is
+// none.
 func (w *world) cutOf(l logFile) int32 {
 	e := l.end
 	for e != 0 && !w.onTimeline(e) {
@@ -85,8 +84,8 @@ func (w *world) further(a, b int32) bool {
 	return x.epoch > y.epoch || x.epoch == y.epoch && x.txid > y.txid
 }
 
-// compare classifies database content c against the last state in a log. It also reports whether the log alone
-// can repair c, by supplying every page that differs from that state.
+// compare reports whether database content c is current, outdated, slightly damaged or unrelated, judging by
+// the given log. It also reports whether that log has all the pages needed to make c current.
 func (w *world) compare(log logFile, c content) (is Content, suffices bool) {
 	missing := differing(c, w.entries[log.end].after)
 	switch missing {

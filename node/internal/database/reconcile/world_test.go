@@ -55,14 +55,13 @@ type counts struct {
 	// lost is the number of simulations after which no node could rebuild the database. An operator would then
 	// have to choose which node's file to continue with.
 	lost int
-	// gap counts how often a simulation hit a known gap in lsnode's checks: a primary replicated a file that an
-	// operator had swapped in undetectably.
+	// The number of times that a primary replicated a file that an operator had swapped in. This is a known
+	// limitation: some swaps are undetectable.
 	gap int
-	// off counts the acknowledged commits that are missing from the cluster's database when a simulation ends.
-	// It excludes excusable losses, such as those caused by a disk fault.
+	// The number of acknowledged commits missing from the cluster's final database, not counting losses excused
+	// by injected faults.
 	off int
-	// needless counts the database files that nodes saved for manual recovery although nothing was lost. All
-	// commits in these files are also in the cluster's final database.
+	// The number of copies saved for manual recovery whose commits all survived in the cluster anyway.
 	needless int
 }
 
@@ -158,8 +157,7 @@ func (w *world) happen(e, id int) {
 		w.tracef("n%d ! %s", id, w.events[e].name)
 		w.counts.events++
 	}
-	// An external event, such as a disk fault or an operator's mistake, can destroy commits. That is not
-	// lsnode's fault, so commits that are missing now must not fail the simulation.
+	// Excuse any commits that the injected event has just destroyed, because their loss is not lsnode's fault.
 	w.checkCommits(true)
 }
 
@@ -191,8 +189,8 @@ func (w *world) intact(n *node) bool {
 	return is == AtLogEnd || suffices || !f.foreign && w.descendsFrom(w.byContent[c], w.byContent[w.end(n)])
 }
 
-// reaches reports whether n can catch up to the given log entry without copying a whole database. It must be
-// able to get there by replaying its own transaction log and then those of other nodes.
+// reaches reports whether n can catch up to the goal just by replaying transaction logs, without downloading
+// the database.
 func (w *world) reaches(n *node, goal int32) bool {
 	if n.atPath.file < 0 || n.log.end == 0 || w.files[n.atPath.file].garbage || w.files[n.atPath.file].foreign {
 		return false

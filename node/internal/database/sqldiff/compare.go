@@ -11,16 +11,16 @@ import (
 
 // Options configures [Compare].
 type Options struct {
-	// Limit is the maximum number of rows per table that get an SQL statement. The same number of conflicting
-	// rows may be shown in SQL comments. The default is 100.
+	// Limit caps how many rows per table the generated SQL changes. It separately caps how many rows are listed
+	// in SQL comments. The default is 100.
 	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Branch reconstructs the last state that the two compared databases shared, so that [Compare] can tell
-	// which of them changed a row. Its first argument names a writable copy of the current database, from which
-	// it may take pages. It must write the shared state to a new database file, named by the second argument.
+	// Branch is a callback that rebuilds the common ancestor of the two compared databases in a new file at
+	// path. Its first argument names a scratch copy of the current database.
 	//
-	// If Branch returns false, the shared state is unknown, and Compare generates no updates or deletes. If
-	// Branch is nil, Compare assumes that the current database is the shared state.
+	// If the callback returns false, the generated SQL has no updates or deletes.
+	//
+	// If Branch is nil, the current database serves as the ancestor.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -29,26 +29,26 @@ type Options struct {
 
 // Report summarizes the result of a comparison.
 type Report struct {
-	// Schema is the number of schema objects, such as tables and indexes, that differ between the two
-	// databases. If their last shared state is known, it excludes the cluster's own later changes.
+	// Schema counts the tables, indexes and other schema objects that differ. If a common ancestor is known,
+	// changes made only in the current database do not count.
 	Schema   int
 	Tables   []Table // tables that have differing rows or could not be compared
 	Compared int     // number of tables that Compare tried to compare, including those that failed
 }
 
-// Table summarizes how one table differs between a database copy saved after a failover and the cluster's
-// current database. If their last shared state is known, the counts cover only rows that were changed in the
-// saved copy.
+// Table summarizes the differing rows of one table. If a common ancestor of the compared databases is known,
+// changes made only in the current database do not count.
 type Table struct {
 	Name string
-	// Kept is the number of rows that exist only in the copy that was kept after the failover.
+	// Kept counts the rows that exist in the saved copy but not in the current database.
 	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64
 	LeftOut int64 // differing rows omitted because of Options.Limit
-	// Conflicts is the number of row changes that cannot be recovered because they clash with the current
-	// database. For example, the cluster changed the same row, or the change would violate a constraint.
-	// Changes to the same row are counted only if the table's state before the databases diverged is known.
+	// Conflicts counts the row changes that cannot be reapplied to the current database, for example because
+	// they violate a constraint.
+	//
+	// A row that both databases changed is included only if their common ancestor is known.
 	Conflicts int64
 	Err       error // why the comparison of this table is incomplete
 }
@@ -115,15 +115,13 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// taken holds the keys of rows that cannot be recovered, for example because the current database uses the
-	// same key for an unrelated row. A row whose foreign key refers to one of them is skipped too, because it
-	// would get the wrong parent or none.
+	// The keys of rows that the generated SQL cannot restore, for example because an unrelated row now has that
+	// key. Their child rows are skipped too, because they would get the wrong parent or none.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }
 
-// read compares the schemas and rows of three database files: the quarantined copy (kept), the current database
-// (now), and their last common state (branch).
+// The read method compares the schemas and rows of two diverged databases and their common ancestor.
 func (c *comparison) read(ctx context.Context, kept, branch, now string) (err error) {
 	if c.kept, err = openSide(ctx, kept, true); err != nil {
 		return err

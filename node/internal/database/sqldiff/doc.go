@@ -11,11 +11,12 @@
 // The statements therefore do not target rows that the cluster changed later. In the code, a row's three
 // versions are called was (branch point), kept (quarantined copy) and now (current database).
 //
-// If the branch point is unknown, there is no telling which side changed a row. The SQL then inserts the rows
-// that the current database lacks, and other differing rows become comments.
+// The caller supplies the branch point through the [Options.Branch] callback. If the callback cannot
+// reconstruct it, there is no telling which side changed a row. The SQL then inserts the rows that the current
+// database lacks, and other differing rows become comments.
 //
-// A caller can also ask for a plain two-way comparison, by leaving [Options.Branch] nil. The SQL then makes the
-// current rows match the quarantined copy, which undoes the cluster's later changes.
+// Without a callback, the current database itself serves as the branch point. The SQL then makes the current
+// rows match the quarantined copy, which undoes the cluster's later changes.
 //
 // The SQL is one transaction for the sqlite3 shell or any other client. The package first tries the SQL on a
 // copy of the current database, and turns a statement that violates a constraint into a comment. A statement

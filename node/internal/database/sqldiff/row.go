@@ -26,11 +26,11 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	default:
 		f.Changed++
 	}
-	// In a table without a primary key, the saved copy and the current database may have given the same rowid
-	// to unrelated new rows. In that case, insert the saved copy's row under a new rowid.
+	// Without a primary key, two databases can give the same rowid to unrelated new rows. Restore such a row
+	// under a new rowid.
 	rowidCollision := t.implicitRowid && was == nil && now != nil && !t.baseUnknown
 	adds := kept != nil && was == nil && now == nil || rowidCollision
-	// A delete also removes the values of columns that were not compared, which the cluster may have written.
+	// Deleting the row is unsafe if it has columns that were not compared, because they may hold newer data.
 	blindDelete := kept == nil && t.currentRow != nil && !t.allColumns
 	if t.dropped || blindDelete || !adds && (t.baseUnknown || !sameRow(was, now)) {
 		if kept != nil && was == nil && now != nil {
@@ -62,8 +62,8 @@ func (t *tableDiff) decide(key, kept, was, now []any) {
 	t.steps = append(t.steps, s)
 }
 
-// reportConflict handles a row that cannot be recovered safely. Instead of a statement, it emits an SQL comment
-// that shows the row's values for an operator to review.
+// reportConflict adds an SQL comment about a row that is unsafe to change automatically, so that an operator
+// can review its values.
 func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 	if !t.baseUnknown {
 		t.stats.Conflicts++
@@ -103,8 +103,8 @@ func (t *tableDiff) reportConflict(key, kept, was, now []any) {
 // reference identifies a row by table and key, as a foreign key does.
 type reference struct{ table, key string }
 
-// row returns the table name and key value by which a foreign key would refer to a row of this table. It
-// returns the zero value if the key is composite or an implicit rowid.
+// The row method identifies a row as the target of a foreign key. It returns the zero value for a composite key
+// or an implicit rowid.
 func (t *tableDiff) row(key []any) reference {
 	if len(key) != 1 || t.implicitRowid {
 		return reference{}
@@ -170,11 +170,11 @@ func (t *tableDiff) where(key []any, more ...string) string {
 	return joinExprs(append(tests, more...), " AND ")
 }
 
-// unchangedConditions returns SQL conditions that check that a row still has its old values, which the was
-// argument holds. The callback selects the columns to check, by index.
+// unchangedConditions returns SQL conditions that check that a row still has the given values. The callback
+// selects the columns to check.
 //
-// Key columns are skipped, and so are floats that SQLite may not parse back exactly. Each condition uses its
-// column's collation, so it can miss a change, such as one of letter case.
+// Key columns are skipped, as are floats that SQLite may not parse back exactly. The check can also miss a
+// change of case in a NOCASE column.
 func (t *tableDiff) unchangedConditions(was []any, matters func(i int) bool) (tests []string) {
 	for i, c := range t.columns {
 		inKey := slices.ContainsFunc(t.key, func(k string) bool { return folded(k) == folded(identifier(c)) })

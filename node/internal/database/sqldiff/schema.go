@@ -35,18 +35,17 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas looks for schema changes to recover from the database copy that was saved after a failover. An
-// object that is new in the copy and missing from the current database gets a CREATE statement. Other
-// differences become SQL comments.
+// compareSchemas generates CREATE statements for schema objects that were created only in the saved copy of the
+// database. Other differences become SQL comments.
 //
-// If the last shared state of the two databases is known, the cluster's own later changes are ignored.
+// If a common ancestor is known, changes made only in the current database are ignored.
 func (c *comparison) compareSchemas() {
 	for _, o := range c.kept.schema {
 		now, there := find(c.now.schema, o.kind, o.name)
 		before, was := find(c.branch.schema, o.kind, o.name)
 		switch {
-		// There is nothing to recover: the quarantined copy's definition equals the current one, or is
-		// unchanged since the two databases diverged.
+		// Skip a schema object that is the same in both databases, or that only the current database has
+		// changed.
 		case there && o.sql == now.sql, was && o.sql == before.sql && c.branch != c.now:
 			continue
 		case there:
@@ -89,11 +88,11 @@ func (c *comparison) tableNames() (names []string) {
 	return names
 }
 
-// selectSuspendedTriggers selects the triggers on the tables that the generated SQL modifies. The SQL drops and
-// recreates them, so that they do not fire.
+// selectSuspendedTriggers chooses the triggers that the generated SQL drops temporarily, so that its changes do
+// not fire them.
 //
-// A trigger that mentions a virtual table stays active, because the generated SQL does not update virtual
-// tables itself. A trigger whose definition is not safe to print to a terminal also stays active.
+// Triggers that mention a virtual table stay, because nothing else would update that table. So do triggers with
+// unprintable characters, because the SQL is displayed to the user.
 func (c *comparison) selectSuspendedTriggers() {
 	var virtual []*regexp.Regexp
 	for _, o := range c.now.schema {

@@ -173,12 +173,11 @@ func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err 
 	}
 }
 
-// do tries one generated statement on a temporary copy of the database. If SQLite rejects the statement and the
-// step has an alternative (s.fallback), do switches the step to that alternative and tries again.
+// The do method tests a generated statement on a temporary copy of the database, switching to its fallback if
+// necessary. The first result says why the statement is unusable. The second reports other failures, such as
+// I/O errors.
 //
-// The first result says why the step is unusable: SQLite rejected it, or it contains terminal control
-// characters. The second result reports other failures, such as I/O errors. A statement that needs a function,
-// collation or module that lsnode lacks is assumed to succeed.
+// A statement that needs an SQLite extension that lsnode lacks is assumed to work.
 func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 	if !safeToPrint(s.sql) {
 		return errors.New("a name contains unprintable characters"), nil
@@ -202,9 +201,11 @@ func (t *trial) do(ctx context.Context, s *step) (rejected, err error) {
 // missingExtension matches SQLite's errors for features that the application provides and lsnode does not.
 var missingExtension = regexp.MustCompile("no such (module|function|collation|tokenizer)|unknown (function|tokenizer)")
 
-// swap handles updates that block each other, as when two rows exchange values in a UNIQUE column. It deletes
-// all the affected rows, reinserts them with their new values, and returns those statements. If any update
-// cannot be replaced in this way, swap changes nothing and returns nil.
+// swap replaces UPDATE statements with deletes followed by inserts. This helps when two rows exchange values in
+// a UNIQUE column.
+//
+// It runs the new statements on the trial database and returns them. If any is rejected, it changes nothing and
+// returns nil.
 func (t *trial) swap(ctx context.Context, left []*step) (done []*step, err error) {
 	var reinserts []*step
 	for _, s := range left {
@@ -253,8 +254,8 @@ func (c *comparison) write() (Report, error) {
 	if len(c.steps) == 0 {
 		return report, c.out.err()
 	}
-	// The SQL may delete a parent row to which the cluster has added child rows since the failover. Disable
-	// foreign keys, so that the delete does not cascade to them.
+	// Disable foreign keys in the generated script, so that its deletes do not cascade to child rows that were
+	// added later.
 	if c.mayHaveForeignKeys() {
 		c.out.statement("PRAGMA foreign_keys=OFF")
 	}

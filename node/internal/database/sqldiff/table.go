@@ -18,26 +18,24 @@ type tableDiff struct {
 	// implicitRowid is set if rows are matched by rowid for lack of a usable primary key. Each compared
 	// database assigns rowids on its own, so two new rows with the same rowid may be unrelated.
 	implicitRowid bool
-	// allColumns is set if the comparison covers every column of the current table. Only then may a failed
-	// update be retried as a delete and an insert, because the insert sets only the compared columns.
+	// allColumns is set if every column of the current table is compared. Otherwise, deleting and reinserting a
+	// row would lose the remaining columns.
 	allColumns bool
 	dropped    bool // the table is missing from the current database
 	// baseUnknown is set if there is no shared earlier version of the table, which would show which of the
 	// compared databases changed a row. Either that version could not be reconstructed, or the table was
 	// created after the databases diverged.
 	baseUnknown bool
-	// currentRow looks up a row by key in the current database. It is needed only if the table is compared in
-	// three versions: the quarantined copy, the current database, and their common ancestor. Otherwise it is
-	// nil.
+	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
+	// comparison.
 	currentRow  *sql.Stmt
 	foreignKeys map[string]string // maps a foreign key column to the referenced table
-	// orAbort is " OR ABORT" if the table may have an ON CONFLICT clause, which could silently replace another row
-	// or skip the change. It is empty for other tables, because OR ABORT also overrides the clauses in triggers.
+	// orAbort is " OR ABORT" if the table may have an ON CONFLICT clause, which could silently replace a row or
+	// skip a change. It is empty otherwise, so that triggers keep their own conflict handling.
 	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
-	// comments counts the rows that are unsafe to change automatically, and so get an SQL comment instead of a
-	// statement. It includes rows omitted because of Options.Limit.
+	// The number of rows that need manual review, including those not shown because of Options.Limit.
 	comments int
 }
 
@@ -158,8 +156,7 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	return nil
 }
 
-// insertAll handles a table that is new in the database copy that was saved after a failover. It generates an
-// INSERT for each row, up to Options.Limit.
+// insertAll generates an INSERT for each row of a newly created table, up to Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -187,8 +184,8 @@ func (h sideTable) each(ctx context.Context, columns []string, do func(row []any
 	return rows.Err()
 }
 
-// byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The kept
-// argument is the version to recover changes from, and the before argument is the baseline.
+// byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The
+// newer version comes first.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -255,9 +252,8 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey finds the rows that differ between two versions of a table. It scans each version and looks up its rows
-// in the other by primary key. The second version is the baseline: differences count as changes made in the
-// first.
+// byKey finds the rows that differ between two versions of a table, matching them by primary key. The newer
+// version comes first.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -310,9 +306,8 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow checks whether a row was changed in the database copy that was saved after a failover. If so, it
-// decides whether the change can be applied to the current database. The last two arguments are the row in that
-// copy and the row before the change. Either is nil if the row does not exist there.
+// compareRow receives the new and old versions of a row, with nil for a missing row. If they differ, it decides
+// how to apply that change to the current database.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil
