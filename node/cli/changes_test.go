@@ -89,8 +89,8 @@ func TestChangedRows(t *testing.T) {
 		`warning: neither state has an ordinary table "odrers"`)
 	expectStream(t, h, "changes app --data-dir /var/lib/lsnode --table odrers", `warning: database app has no ordinary table "odrers"`)
 
-	// The next call goes through the API client, so give the client the cluster token. The test opens a change
-	// stream and checks that unregistering the database ends it.
+	// Check that unregistering a database ends its change stream. Opening the stream requires the cluster
+	// token.
 	client.Token, err = api.ReadToken(filepath.Join(h.mapPaths("/var/lib/lsnode"), api.TokenFile))
 	if err != nil {
 		t.Fatal(err)

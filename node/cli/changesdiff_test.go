@@ -15,9 +15,10 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// The archive can store several commits in one object, and then cannot restore a moment between them. The test
-// passes such a moment to two commands. "lsnode rollback" must warn about it, or fail if --exact is set.
-// "lsnode changes" must produce output, and must leave no temporary files when it is stopped early.
+// This test asks for a point in time that the archive cannot restore exactly. "lsnode rollback" must warn, or
+// fail if --exact is set.
+//
+// "lsnode changes" must still produce output, and must leave no temporary files when it is stopped early.
 func TestCommandsBetweenRestorePoints(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node")

@@ -198,8 +198,7 @@ func checkCall(t *testing.T, call string, complete bool) error {
 	return checkFlags(args, known)
 }
 
-// checkFlags returns an error for the first long flag (--name) among the words whose name is not in the known
-// list.
+// checkFlags returns an error if a command line contains an unknown --flag.
 func checkFlags(words, known []string) error {
 	for _, w := range words {
 		if w == "--" {
@@ -229,8 +228,8 @@ func allFlags(n *kong.Node) []string {
 	return names
 }
 
-// The lsnode command lines in the manual are valid. If an inline code span starts with a flag, its flags exist
-// in some command.
+// The lsnode command lines in the manual are valid. Flags that the manual mentions on their own, such as
+// `--archive`, must exist too.
 func TestPagesCommands(t *testing.T) {
 	calls, flags := 0, allFlags(parserOf(t).Model.Node)
 	for _, p := range pages(t) {
@@ -292,8 +291,8 @@ func TestPagesCommandsCanFail(t *testing.T) {
 	}
 }
 
-// Every relative link in the manual points to an existing file and heading. If a page links to a location and
-// later mentions a Go file by name, that file must exist in the most recently linked directory.
+// Every relative link in the manual points to an existing file and heading. A Go file name in the text must
+// exist in the directory of the preceding relative link.
 func TestPagesLinks(t *testing.T) {
 	links := 0
 	for _, p := range pages(t) {

@@ -9,8 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// sampleHistory returns a history with two entries: the cluster's start and a failover. The failover has timed
-// steps, candidate nodes, and commits that the old primary lost and saved in quarantine.
+// sampleHistory returns a history with two entries: the cluster's start, and a failover that lost four commits.
 func sampleHistory() api.History {
 	at := func(ms int) time.Time {
 		return time.Date(2026, 5, 6, 7, 8, 9, 0, time.Local).Add(time.Duration(ms) * time.Millisecond)
@@ -98,14 +97,15 @@ func TestDrill(t *testing.T) {
 			t.Errorf("%s: %d\n%s\n%s\ndone %v; want %d, %q", tt.name, o.code, o.out, o.err, n.recorded(), tt.code, tt.err)
 		}
 	}
-	// "drill --kill" fails if the primary is the only reachable node. After the primary is killed, no node
-	// would be left to report the failover.
+	// "drill --kill" refuses to kill the primary if it cannot reach another node from which to watch the
+	// failover.
 	n.status.Node = "n1"
 	o := call(t, nil, nil, "drill", "--kill", "--yes", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "run this on a follower") {
 		t.Errorf("%+v", o)
 	}
-	// "lsnode drill" triggers a failover on purpose. It must time out if no new primary appears.
+	// "lsnode drill" times out if no failover happens. The fake node starts at the last epoch in its history,
+	// so no newer primary appears.
 	n.status.Node, n.status.Epoch = "n2", 3
 	o = call(t, nil, nil, "drill", "--kill", "--yes", "--timeout", "300ms", "--data-dir", n.dataDir)
 	if o.code != 1 || !strings.Contains(o.err, "wait for a new writable primary") {

@@ -96,8 +96,8 @@ func TestCommandsFindInstalledArchive(t *testing.T) {
 	}
 }
 
-// A setting that refers to an unset environment variable counts as absent. Its partly expanded text would name
-// another directory or archive.
+// A setting that refers to an unset environment variable counts as absent. Otherwise "${BASE}/data" would
+// become "/data", the wrong directory.
 func TestInstalledSettingWithUnsetVariable(t *testing.T) {
 	config := writeFile(t, filepath.Join(t.TempDir(), "lsnode.yml"), "data-dir: ${BASE}/data\narchive: s3://bucket/${PREFIX}\n")
 	a := &app{settings: &settings{}, installed: installation{config: config}}

@@ -24,8 +24,8 @@ func TestLogThrottlesRepeats(t *testing.T) {
 		}
 		log.Warn("store refuses", "error", errors.New("another"))
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
-		// Expect eight lines: the first three warnings, four more at intervals of 1, 2, 4 and 8 minutes, and the
-		// warning with the different error.
+		// Throttling lets through the first three warnings, and then one after 1, 2, 4 and 8 minutes. The
+		// eighth line is the warning with a different error.
 		if len(lines) != 8 || !strings.Contains(lines[3], `"repeated":29`) || !strings.Contains(lines[7], "another") {
 			t.Errorf("%d lines:\n%s", len(lines), out.String())
 		}

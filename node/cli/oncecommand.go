@@ -100,10 +100,11 @@ func (c *command) signal(s syscall.Signal) {
 var errCutOff = errors.New("the command was stopped because the local node is no longer primary or has exited; " +
 	"run lsnode once on the new primary for the next step")
 
-// outcome returns the result of the user's command. Call it after the connection to the node has closed.
+// outcome returns the result of the command that "lsnode once" started. Call it after the connection to the
+// node has closed.
 //
-// The cluster treats a closed connection as an interrupted attempt, and may let another host run the command.
-// So if the command is still running here, outcome terminates it and returns an error that wraps errCutOff.
+// Without that connection, another host may be allowed to run the same command. So outcome terminates a command
+// that is still running, and returns an error that wraps errCutOff.
 func (c *command) outcome() error {
 	select {
 	case <-c.exited: // The command has already exited. Wait until onExit has reported its status to the node.

@@ -216,19 +216,17 @@ type quarantineDiff struct {
 // the lost commits changed are counted.
 type tableDiff struct {
 	Table string `json:"table"`
-	// Kept counts the rows that are missing from the current database but exist in the copy that was saved
-	// after a failover.
+	// Kept is the number of rows that exist only in the quarantined copy of the database.
 	Kept int64 `json:"kept"`
-	// Now counts rows that are in the current database but not in the quarantined copy.
+	// Now is the number of rows that exist only in the current database.
 	Now     int64 `json:"now"`
 	Changed int64 `json:"changed"`
 	// LeftOut counts differing rows that --limit omits from the generated SQL.
 	LeftOut int64 `json:"left_out"`
-	// Conflicts counts the row changes that were lost in a failover and cannot be reapplied, because they
-	// conflict with the current database. The SQL that restores the lost changes skips them.
+	// Conflicts is the number of lost row changes that cannot be reapplied to the current database, for example
+	// because they would violate a constraint.
 	//
-	// If the table's state before those changes is unknown, conflicting edits cannot be recognized. The count
-	// then covers only statements that were rejected, for example by a constraint.
+	// Competing edits to one row are counted only if the row's original value is known.
 	Conflicts int64 `json:"conflicts"`
 }
 

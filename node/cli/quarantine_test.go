@@ -107,9 +107,8 @@ func TestQuarantineShowsWhatWasLost(t *testing.T) {
 	if out, err := sqlite(t, entry.Path, "\n"+differ.SQL+"SELECT group_concat(id||v,' ') FROM t"); err != nil || out != "1both 2kept 3now" {
 		t.Errorf("%s, %v after\n%s", out, err, differ.SQL)
 	}
-	// Damage the file that records the database's state before the lost commits. Without it, "quarantine show"
-	// cannot tell whether a row was changed by those commits or by later ones. The command must still succeed,
-	// and must warn that its SQL only adds rows.
+	// Damage the record of the database's state before the quarantined commits. "quarantine show" must still
+	// succeed, but warn that the recovery SQL it prints can only add missing rows.
 	writeFile(t, filepath.Join(data, "quarantine", entry.ID, "branch"), "{}\n")
 	if got := call(t, nil, nil, "quarantine", "show", entry.ID, "--data-dir", data); got.code != 0 || !strings.Contains(got.out, "only add rows") {
 		t.Errorf("%+v", got)

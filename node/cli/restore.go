@@ -91,11 +91,10 @@ func (c *restoreCmd) Run(a *app) error {
 		pluralize(done.Objects, "object"), formatSize(done.Bytes), done.Seconds))
 }
 
-// restoreTo restores a database from the archive to path. The caller identifies the database by its URL or its
-// name. If reading from one archive destination fails, restoreTo falls back to another. It returns the
-// database's name and the restore point that was used.
+// restoreTo restores a database, given by URL or name, from the archive to path. If one archive destination
+// fails, it tries another. It returns the database's name and the restore point that was used.
 //
-// If exact is set, it rejects a restore point that may lack commits made before the target time.
+// With the exact option, restoreTo fails rather than risk omitting commits made before the requested time.
 func (f *archiveFlags) restoreTo(a *app, path, named string, target restore.Target, exact bool,
 	o restore.FileOptions) (name string, point *restore.Point, r restore.Result, err error) {
 	f.spool = filepath.Dir(path)

@@ -59,9 +59,8 @@ func (c *rollbackCmd) Run(a *app) error {
 		return err
 	}
 	warnIfInexact(a, back)
-	// The preview may have warned that the archive cannot restore the requested time exactly. After an
-	// interactive confirmation, the real request names the previewed TXID instead of the time, so its response
-	// lacks that warning. Carry the warning over.
+	// Keep any warning from the dry run. An interactive rollback is sent as a TXID, so its response cannot warn
+	// that the requested time was inexact.
 	back.Warning = cmp.Or(back.Warning, would.Warning)
 	return c.show(a, back, func() error {
 		a.messagef("Rolled %s back to commit %s (%s); the new commit %s changed %d pages. To undo this, "+

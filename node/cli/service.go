@@ -70,8 +70,8 @@ func (a *app) openService() (*service, error) {
 	errs = append(errs, err)
 	from := serviceToken
 	if s.member = cluster != ""; s.member {
-		// A cluster member uses the token in its data directory, because the node updates that file when the
-		// token is rotated.
+		// Once the host has joined a cluster, use the token in the data directory, which follows token
+		// rotations. The copy in /etc/lsnode may be outdated.
 		from = filepath.Join(serviceData, api.TokenFile)
 	}
 	s.token = strings.TrimSpace(read(from))
@@ -173,9 +173,10 @@ func (s *service) checkPlan(p servicePlan) error {
 }
 
 // apply installs the planned configuration of the lsnode systemd service, and returns a summary for the user.
+// If only the application's settings have changed, it restarts just the application where possible.
 //
-// If only the application's settings have changed, it restarts just the application where possible, and leaves
-// the node running. It also finishes such a restart if an earlier run was interrupted, unless nodeOnly is set.
+// Unless nodeOnly is set, apply also completes an application restart that an earlier "lsnode setup" left
+// unfinished.
 func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error) {
 	for _, dir := range p.dirs {
 		if err := p.account.EnsureDir(dir); err != nil {
@@ -205,9 +206,10 @@ func (s *service) apply(p servicePlan, nodeOnly bool) (summary string, err error
 	return summary, err
 }
 
-// withDefaults returns the given settings plus those that "lsnode setup" chooses itself. It always sets
-// "token-file". It sets other keys only if neither the caller nor the configuration file does. On a first setup
-// with --db-dir or --witness, it may also remove the OS package's example database.
+// withDefaults adds the defaults of "lsnode setup" to the user's settings. Only "token-file" overrides an
+// existing value.
+//
+// On a first setup, the result may also remove the example "db" entry from the packaged configuration file.
 func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 	isGiven := func(key string) bool {
 		return slices.ContainsFunc(given, func(one systemd.Setting) bool { return one.Key == key })
@@ -237,13 +239,11 @@ func (s *service) withDefaults(given []systemd.Setting) []systemd.Setting {
 // exampleDatabase is the "db" value in the default configuration file of the lsnode OS package.
 const exampleDatabase = "app=/srv/app/app.db"
 
-// changedSettings returns those of the given settings that differ from the configuration file.
+// changedSettings returns the given settings that differ from the configuration file. Settings that matter only
+// for joining are ignored once the host is a cluster member.
 //
-// On a host that is already a cluster member, it ignores "peers" and "bootstrap-expect", which matter only for
-// joining.
-//
-// New "db" values extend the configured list instead of replacing it, if the host is a member or was set up
-// with --inherit.
+// On a member, or a host that copied a member's settings, the returned "db" setting also keeps the databases
+// that are already configured.
 func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Setting, err error) {
 	for _, one := range given {
 		have := s.values[one.Key].values
@@ -262,11 +262,8 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the "db" values of the configuration file, without leftover examples.
-//
-// On the first "lsnode setup", the file may still be the sample that the OS package ships. A database from that
-// file counts only if the data directory has state for it. Values that --inherit copied from another host
-// always count.
+// replicatedDatabases returns the databases that the configuration file lists. It leaves out unused entries if
+// the file is still the example that came with the OS package.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

@@ -126,12 +126,10 @@ func checkService(ctx context.Context, cfg node.Config) (summary string, err err
 	return summary, nil
 }
 
-// checkArchived waits until each replicated database is archived. It skips the databases in the unmade
-// argument, which no application has created yet. It does nothing if there is no archive or the node is not
-// primary, because only the primary writes to the archive.
+// checkArchived waits until each replicated database is archived, except those that no application has created
+// yet. It does nothing unless the node is primary and has an archive.
 //
-// It asks the node to archive each database instead of relying on st.Archive, which may come from the previous
-// primary and describe a different archive.
+// It does not trust the archive status in st, which may come from a previous primary with a different archive.
 func checkArchived(ctx context.Context, client *api.Client, st api.Status, unmade []string) error {
 	if st.Archive.State == api.ArchiveOff || st.Role != api.RolePrimary {
 		return nil

@@ -23,8 +23,8 @@ type sharedSettings struct {
 	Writable    []string `json:"writable"`
 }
 
-// unsharedKeys lists the settings that a new host does not copy from a member. They describe one host, or
-// request a one-time action.
+// unsharedKeys lists the settings that are left out when "lsnode setup" copies one host's configuration to a
+// new host. They describe a single host, or request a one-time action.
 var unsharedKeys = []string{
 	"name", "advertise", "data-dir", "peers", "bootstrap-expect", "token", "token-file", "witness", "nonvoter",
 	"no-promote", "priority", "take", "replace", "archive-votes",
@@ -82,8 +82,8 @@ func (s *service) inheritFrom(path string) error {
 
 // inherit merges the settings that another member exported into s. It changes nothing on disk.
 func (s *service) inherit(shared sharedSettings) (err error) {
-	// Remove the example database that the OS package's default configuration lists. The merge below would keep
-	// it if the copied configuration has no "db" key, for example because it uses --db-dir.
+	// Remove the example "db" entry of the packaged configuration file. It would otherwise survive if the other
+	// host's settings have no "db" entry to replace it.
 	if s.text, err = systemd.Edit(s.text, []systemd.Setting{{Key: "db", Remove: true}}); err != nil {
 		return err
 	}

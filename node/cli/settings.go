@@ -221,8 +221,8 @@ func (s *settings) Resolve(_ *kong.Context, _ *kong.Path, flag *kong.Flag) (any,
 	// at the commas and parses as it does on the command line.
 	case !text:
 		return strings.Join(v.values, ","), nil
-	// The flag takes a list, but the configuration file has a single string such as "a,b". Split it at the
-	// commas. Patterns are exempt, because a pattern may itself contain commas.
+	// In the configuration file, "a,b" is shorthand for a list. Flags that take a PATTERN are not split,
+	// because a pattern may contain commas.
 	case list && !v.list && flag.Tag.Sep == ',' && flag.PlaceHolder != "PATTERN":
 		return toAnySlice(splitList(v.values[0])), nil
 	case list:

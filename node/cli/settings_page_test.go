@@ -102,8 +102,8 @@ func commandNamed(t *testing.T, model *kong.Application, name string) *kong.Node
 	return nil
 }
 
-// settingsRow returns the table row for a flag. The second argument is "run" or "join" if just that command
-// has the flag, and "" otherwise.
+// settingsRow returns the manual's table row for a flag. A non-empty second argument adds a note such as
+// "lsnode join only".
 func settingsRow(f *kong.Flag, only string) string {
 	form := "--" + f.Name
 	standard, help := "", f.Help

@@ -27,8 +27,8 @@ type setupCmd struct {
 	Check    bool     `help:"Check the settings, the peers and the archive credentials, and change nothing." group:"Service:"`
 	Await    bool     `help:"Wait until the node, the archive and the application are ready, and change nothing." group:"Service:"`
 
-	// The fields from here on are hidden flags. The script deploy/hosts.sh and setup's own child processes pass
-	// them.
+	// The remaining flags are internal and do not appear in --help. They are for deploy/hosts.sh and for
+	// subprocesses of "lsnode setup".
 	NodeOnly     bool   `hidden:"" help:"Neither change nor wait for an application that the node already runs."`
 	Export       bool   `hidden:"" help:"Print the settings that a new host copies, including secrets."`
 	Inherit      string `hidden:"" help:"On a host that was never set up, start from this output of --export." placeholder:"FILE"`

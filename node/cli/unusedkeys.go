@@ -57,8 +57,8 @@ func (s *settings) dependentKeys() (messages []string) {
 	for _, key := range slices.Sorted(maps.Keys(s.file)) {
 		feature, _, _ := strings.Cut(key, "-")
 		_, enabled := s.file[feature]
-		// Do not warn about exec-supervise without exec. The configuration file that the OS package installs
-		// has exactly that combination.
+		// The key "exec-supervise" is exempt, because the packaged configuration file sets it without setting
+		// "exec".
 		if !enabled && key != "exec-supervise" && slices.Contains([]string{"archive", "changes", "exec", "nats", "proxy"}, feature) {
 			messages = append(messages, fmt.Sprintf("%s:%d: %q has no effect unless %q is set", s.path, s.file[key].line, key, feature))
 		}

@@ -9,9 +9,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// voted is a stub for client-only builds. In a full build, this type lets a restore include the latest commits
-// of a two-host cluster, which can be in a separate log beside the regular archive. Reading that log requires
-// Linux and cgo, so restores in this build omit those commits.
+// The voted type is a stub in client-only builds. Restores in these builds use only the backups, and miss any
+// newer commits that a two-host cluster has stored in the archive.
 type voted struct {
 	Dir  string
 	Warn func(why error)
@@ -20,8 +19,8 @@ type voted struct {
 // Places returns places unchanged.
 func (voted) Places(places []restore.Place, _ string) []restore.Place { return places }
 
-// Holds reports whether a database has commits in the log that a two-host cluster can keep beside its regular
-// archive. This build cannot read that log, so the result is always false.
+// Holds always returns false. Client-only builds cannot read the commits that an archive stores when it acts as
+// a voter.
 func (voted) Holds(context.Context, store.Store, string) (bool, error) { return false, nil }
 
 // Open returns st unchanged.

@@ -24,7 +24,7 @@ const (
 	minInterval     = 100 * time.Millisecond
 )
 
-// interval is the value of a duration flag whose argument is optional: --watch, --watch=2s or --watch 2s.
+// interval is the refresh period that the --watch flag sets. The flag may be given with or without a duration.
 // Zero means that the flag is absent.
 type interval time.Duration
 

@@ -22,8 +22,8 @@ type Prepared struct {
 	Token  secure.Token // zero if no token is configured
 	// ExecEnv holds the variables of Config.ExecEnvFile.
 	ExecEnv []string
-	// Doubled holds warnings about files that this node is already replicating under two database names. Such a
-	// setup is tolerated only because it exists already; [Config.Prepare] rejects a new one.
+	// Doubled has a warning for each file that is configured under two database names. This mistake is normally
+	// an error, but a node that already replicates both names may keep running.
 	Doubled []string
 }
 

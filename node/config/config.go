@@ -79,11 +79,11 @@ type Config struct {
 	// Peers lists members to join through, each as HOST:PORT, dns:NAME:PORT or srv:NAME. Without peers, the
 	// node resumes from its data directory or bootstraps a single-node cluster.
 	Peers []string
-	// OrJoin applies when a node is about to bootstrap from an archive whose cluster is still running. If it is
-	// set, the node joins that cluster instead of failing. Default false.
+	// OrJoin lets a node join a running cluster that it discovers through the archive while bootstrapping. By
+	// default, the bootstrap fails in that case.
 	OrJoin bool
-	// Expect is the number of nodes that bootstrap a new cluster together if none of their peers belongs to a
-	// cluster. With the default, 0, a node that has peers never bootstraps; it can only join.
+	// Expect is the number of nodes needed to bootstrap a new cluster together (--bootstrap-expect). With the
+	// default, 0, a node that has peers can only join an existing cluster.
 	Expect int
 	Timing string // lease and election timing: adaptive ("auto") or fixed ("lan", "wan"); default auto
 	// FileMode holds the permission bits of replicas and their -wal and -shm files. The default, 0644, applies
@@ -94,8 +94,8 @@ type Config struct {
 	// keeps its group, and a new replica gets the process's group.
 	FileGroup string
 	LogBytes  int64 // size limit of the transaction log; default 1 GiB
-	// Replace allows the node to rename an existing file that occupies the path of a replica or a restored
-	// database. Default false.
+	// Replace lets the node move an existing file aside, to *.replaced-TIME, to make room for a replica or a
+	// restored database. Default false.
 	Replace bool
 	Exec    string // shell command of an application to run; default none
 	// ExecOn selects when the application runs. With "always" (the default), it runs in every role. With
@@ -106,9 +106,9 @@ type Config struct {
 	ExecRestart string
 	ExecDir     string // the application's working directory; default: that of this process
 	ExecEnvFile string // file of NAME=VALUE lines that are added to the application's environment; default none
-	// ExecHealth is the application's health check: a URL, or a path that is requested from the first proxy's
-	// target. A started application is healthy once the check returns a status below 400. By default any
-	// response from that target is enough.
+	// ExecHealth is the URL of the application's health check, which must return a status below 400. A bare
+	// path is relative to the application behind the first proxy. By default, any HTTP response from that
+	// application counts as healthy.
 	ExecHealth string
 	// ExecSupervise restarts the application with back-off when it exits, instead of stopping the node. A primary
 	// whose application keeps failing hands its role over. Default false.
@@ -127,9 +127,10 @@ type Config struct {
 	// crashes or hangs. That process must call guard.Watch. If Guard is nil, node.Run starts no guard, whereas
 	// node.Start re-executes the current program as the guard.
 	Guard []string
-	// Worker is the command line of the process that runs client SQL. That process must call engine.Main. If
-	// Worker is nil, node.Start re-executes the current program as the worker, whereas a node started with
-	// node.Run executes no client SQL itself.
+	// Worker is the command line of the process that runs client SQL. That process must call engine.Main.
+	//
+	// node.Start defaults to re-executing the current program. node.Run has no default, so SQL requests that
+	// must run on this node fail without a Worker.
 	Worker []string
 	// Reload, if set, delivers complete new configurations to the running node. The node applies new databases,
 	// ArchivePolicy, ChangesTo and the HTTP token files, and reloads its certificate. A changed setting that
@@ -181,8 +182,8 @@ type Config struct {
 	// TENANT/app.db is named TENANT--app and has the same relative path on every node that sets this option.
 	// Default false.
 	DBDirNested bool
-	// Take restricts a read replica to the databases whose names match one of these patterns, in which *
-	// matches any text. By default it replicates all databases.
+	// Take is a list of name patterns that limits which databases a read replica receives. In a pattern, *
+	// matches any text. The default is all databases.
 	Take []string
 
 	// Embedded indicates that the application runs in this process and opens its databases through the same
@@ -244,8 +245,8 @@ var ErrConfig = errors.New("configuration")
 
 var nodeName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
 
-// Validate checks the configuration without accessing any file. It returns all problems in one error that
-// wraps [ErrConfig].
+// Validate checks the configuration without accessing any file. It joins the problems that it finds into one
+// error that wraps [ErrConfig].
 func (c Config) Validate() error {
 	c, err := c.WithDefaults()
 	errs := []error{err}
@@ -385,9 +386,8 @@ func (c Config) validateDatabases() (errs []error) {
 // [Config.CopyPlace] can keep the extension of the original file.
 func (c Config) CopyPath(name string) string { return c.CopyPlace(name, "") }
 
-// CopyPlace returns the default path of the named database's replica. The file argument is the database's
-// registered file name, as returned by [FileName], and supplies the extension. If that argument is empty or
-// invalid for this database, the extension is ".db".
+// CopyPlace returns the default path for a replica of the named database. The extension comes from the file
+// name that [FileName] chose for the database. If that file name is empty or invalid, the extension is ".db".
 func (c Config) CopyPlace(name, file string) string {
 	extension, fits := strings.CutPrefix(file, name)
 	if !fits || FileName(name, file) != file {
@@ -403,12 +403,11 @@ func (c Config) CopyPlace(name, file string) string {
 }
 
 // FileName returns the file name for a database's replicas: the database's name plus the extension of path. For
-// example, the database "app" at /srv/data.sqlite gets "app.sqlite".
+// example, the database "app" at /srv/data.sqlite gets "app.sqlite". An extension that is not 1 to 16 letters
+// and digits becomes ".db".
 //
-// It falls back to ".db" in two cases:
-//   - The extension is not 1 to 16 letters and digits.
-//   - There is no extension, and the name contains a dot. A bare "v1.app" could collide with the file of a
-//     database named "v1".
+// A database name with a dot always gets an extension. Otherwise the database "v1.app" and a database "v1" with
+// the extension ".app" would share one file.
 func FileName(name, path string) string {
 	switch extension := filepath.Ext(path); {
 	case fileExtension.MatchString(extension), extension == "" && !strings.Contains(name, "."):

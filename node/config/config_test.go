@@ -167,9 +167,8 @@ func TestFileNames(t *testing.T) {
 		{"production", "/app/production.dat", "production.dat"},
 		{"production", "/app/production", "production"},
 		{"app", "/app/other.sqlite", "app.sqlite"}, // the database name differs from the file name, as with --db app=PATH
-		// The database name v1.app already ends in ".app", but the file's extension is appended anyway.
-		// Otherwise the replica would be the file v1.app, which could also be the replica of a database named
-		// v1.
+		// The database "v1.app" gets the extension ".app" a second time. Without it, the replica could collide
+		// with that of a database named "v1".
 		{"v1.app", "/app/v1.app", "v1.app.app"},
 		{"v1.app", "/app/x", "v1.app.db"},
 		{"t1--app", "/app/t1/app.sqlite3", "t1--app.sqlite3"},

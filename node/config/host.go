@@ -101,8 +101,8 @@ func checkArchiveFiles(url string) error {
 		return checkDirCreatable(l.Path)
 	}
 	for _, file := range []string{l.Key, l.KnownHosts} {
-		// A path that is not absolute is either empty or starts with "~/". Skip it, because the node may run as
-		// a user with a different home directory.
+		// Do not check an SSH file whose path is unset or starts with "~/". The node may run as a user with a
+		// different home directory.
 		if !filepath.IsAbs(file) {
 			continue
 		}
@@ -170,12 +170,10 @@ func realPath(path string, left int) string {
 	return realPath(to, left-1)
 }
 
-// checkDistinct rejects a file that would be replicated under two database names. That happens if two paths are
-// links to one file, or if a scan of DBDir would find the file under another name. [Config.Validate] handles
-// identical paths.
+// checkDistinct returns an error if one file would be replicated under two database names, for example through
+// a symbolic link. [Config.Validate] handles identical paths.
 //
-// A node that has already been replicating both names must still be able to start. In that case checkDistinct
-// returns a warning instead of an error.
+// If the node already replicates both names, the problem is only a warning, so that the node can still start.
 func (c Config) checkDistinct() (doubled []string, err error) {
 	var errs []error
 	refuse := func(one, other, why string) {
@@ -203,11 +201,9 @@ func (c Config) checkDistinct() (doubled []string, err error) {
 	return doubled, errors.Join(errs...)
 }
 
-// CheckFolders catches mistyped database paths: it returns an error if the parent directory of a new database
-// does not exist. It skips directories that it lacks permission to inspect.
-//
-// The directory of a replica is created automatically, so a database that may be a replica is exempt. That
-// covers all databases of a node with peers, and any database that the data directory already knows.
+// CheckFolders catches mistyped database paths by checking that their parent directories exist. It skips
+// databases that may be replicas, whose directories are created automatically. It also skips directories that
+// it may not inspect.
 //
 // [Config.Check] does not include this check, so that a configuration can be validated before the directories
 // exist.

@@ -43,8 +43,8 @@ func TestOneFileTwice(t *testing.T) {
 	}
 }
 
-// Configuring one file as two databases is an error. But if the node has already been replicating the file
-// under both names, it only gets a warning.
+// Configuring one file under two database names is an error. It is only a warning if the data directory already
+// has state for both names.
 func TestOneFileTwiceAsBefore(t *testing.T) {
 	dir := t.TempDir()
 	cfg := Config{DataDir: dir, DBDir: dir, Databases: []Database{{"main", filepath.Join(dir, "app.db")}}}

@@ -7,8 +7,8 @@ import (
 	"unicode"
 )
 
-// changeable lists the Config fields that [NeedRestart] ignores. A reload applies some of them. The others
-// matter only at startup, or are set by the program rather than by the user.
+// changeable lists the Config fields for which a change does not call for a restart. Each is applied by a
+// reload, irrelevant once the node is running, or not set by users.
 var changeable = []string{"Databases", "ArchivePolicy", "Peers", "Adopt", "OrJoin", "Replace", "Guard", "Worker",
 	"Logger", "Version", "Reload", "Reread", "HTTPAdminTokenFile", "HTTPReadTokenFile", "HTTPSQLTokenFile", "Embedded", "ChangesTo"}
 

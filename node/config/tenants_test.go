@@ -39,7 +39,8 @@ func TestTake(t *testing.T) {
 	}
 }
 
-// A file that the scan of DBDir skips gets no name from its location, so --db may give it any name.
+// A database in DBDir is named after its path. Files that the directory scan ignores, such as those in hidden
+// directories, get no automatic name.
 func TestWatchedName(t *testing.T) {
 	cfg := Config{DBDir: "/srv", DBDirNested: true}
 	for file, want := range map[string]string{

@@ -7,10 +7,11 @@ import (
 	"github.com/lsnode/lsnode/cluster"
 )
 
-// SettleWitness returns a copy of the configuration with Witness set if the data directory belongs to a witness
-// (a voter that stores no databases). For a witness, it clears the archive's URLs and keys, ArchiveVotes, and the
-// NATS and guard settings, and disables audits. A witness can therefore be given the same values for these
-// settings as the other hosts.
+// SettleWitness returns the configuration adjusted for a witness, a voter that stores no databases. A node is a
+// witness if its configuration or its data directory says so.
+//
+// Settings that a witness has no use for, such as the archive and NATS, are cleared, so that operators need not
+// remove them.
 func (c Config) SettleWitness() (Config, error) {
 	is, err := cluster.IsWitness(c.DataDir)
 	if err != nil {

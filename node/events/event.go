@@ -50,8 +50,8 @@ const (
 	Hook Type = "hook"
 	// Token reports the progress of a cluster token rotation, in the event's Change and State fields.
 	Token Type = "token"
-	// Timing means that the cluster's timing level changed from Was to State. Change is the cause ("stall",
-	// "slow", "quiet" or "setting"), and Reason explains it.
+	// Timing means that the cluster changed its lease and election timeouts. Event.Was and Event.State name the
+	// old and new settings. Event.Change gives the cause: "stall", "slow", "quiet" or "setting".
 	Timing Type = "timing"
 	// Gap means that the reader has missed events that are no longer retained. A Gap event has no ID.
 	Gap Type = "gap"
@@ -98,8 +98,9 @@ type Event struct {
 	Was      string `json:"was,omitempty"` // the previous role, primary, state, timing level or token rotation phase
 	State    string `json:"state,omitempty"`
 	Epoch    uint64 `json:"epoch,omitempty"`
-	TXID     string `json:"txid,omitempty"`     // transaction ID, 16 hex digits
-	Bookmark string `json:"bookmark,omitempty"` // string that a client can use to wait until a node has this event's commit
+	TXID     string `json:"txid,omitempty"` // transaction ID, 16 hex digits
+	// Bookmark identifies this event's commit, in the form that "lsnode wait" accepts.
+	Bookmark string `json:"bookmark,omitempty"`
 	Commits  uint64 `json:"commits,omitempty"`
 	Tables   Tables `json:"tables,omitempty"` // tables that the commits may have touched
 	Pages    int    `json:"pages,omitempty"`

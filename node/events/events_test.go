@@ -53,8 +53,7 @@ func TestSince(t *testing.T) {
 		{0, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
 		// A reader that resumes after event 1 is told of a gap, because event 2 is no longer retained.
 		{1, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", true},
-		// Event 3 is no longer retained either, but it is a commit event. Readers are not told about missed
-		// commit events.
+		// The reader has missed event 3, but a missed commit event does not count as a gap.
 		{2, "4 role r1\n5 commit c2\n6 role r2\n7 commit c3\n8 role r3\n", false},
 		{6, "7 commit c3\n8 role r3\n", false},
 		{8, "", false},
@@ -293,8 +292,8 @@ func FuzzFile(f *testing.F) {
 	})
 }
 
-// An events file with a newer format version is rejected and left unchanged, because Open cannot tell which
-// event IDs have already been used. A file without a version is accepted.
+// Open rejects an events file with a newer format version and leaves it unchanged. Starting over would lose the
+// file's record of used event IDs. A file without a version is accepted.
 func TestFileOfLaterVersion(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events.jsonl")
 	later := `{"version":2,"spans":[[1,4096]]}` + "\n"
@@ -319,7 +318,8 @@ func TestFileOfLaterVersion(t *testing.T) {
 	waitForContent(t, path, `"version":1`)
 }
 
-// After a temporary disk error, the log resumes writing, so that event IDs are not reused after a restart.
+// After a temporary disk error, the log resumes writing its file. The file records which event IDs were used,
+// so a restart must not reuse any.
 func TestDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Path: filepath.Join(t.TempDir(), "events.jsonl"), Notable: 8}

@@ -93,8 +93,8 @@ func parse(in io.Reader) (events []Event, reserved uint64, err error) {
 	}
 }
 
-// rewrite atomically and durably replaces the file with one that holds the given events. It carries over the
-// record of which event IDs may be in use, so that a restart does not assign them again.
+// rewrite atomically and durably replaces the file with one that holds the given events. The new file also
+// stores an upper bound on event IDs, so that IDs are not reused after a restart.
 func (f *file) rewrite(events []Event) (err error) {
 	tmp, err := os.CreateTemp(filepath.Dir(f.path), filepath.Base(f.path)+".*")
 	if err != nil {

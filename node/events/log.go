@@ -90,11 +90,12 @@ func (l *Log) notableEvents() []Event {
 	return l.notable.events
 }
 
-// Since returns the events after id, oldest first, and a channel that is closed when another event is added.
-// An id of zero selects all retained events.
+// Since returns the events after id, oldest first, and a channel that is closed when another event is added. An
+// id of zero selects all retained events.
 //
-// gap is true if id is not zero and non-commit events after it have been evicted. If id is greater than
-// [Log.Newest], gap is also true, and Since returns all retained events.
+// The gap result reports that the caller has missed events. Missed Commit events do not count.
+//
+// An id greater than [Log.Newest] also counts as a gap, and selects all retained events.
 func (l *Log) Since(id uint64) (events []Event, gap bool, more <-chan struct{}) {
 	if l == nil {
 		return nil, false, nil

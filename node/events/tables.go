@@ -34,8 +34,8 @@ func (t Tables) Names() []string {
 	return names
 }
 
-// Touch reports whether any of the given tables may have been touched. Names are compared
-// case-insensitively. The zero value and AnyTable always match.
+// Touch reports whether t includes any of the given table names, ignoring case. If t is AnyTable or the zero
+// value, the result is always true.
 func (t Tables) Touch(tables []string) bool {
 	return t == "" || t == AnyTable || slices.ContainsFunc(t.Names(), func(name string) bool {
 		return slices.ContainsFunc(tables, func(table string) bool { return strings.EqualFold(name, table) })

@@ -14,8 +14,8 @@ type storage interface {
 	reserve(id uint64) error
 	// append adds an event without an fsync.
 	append(e Event) error
-	// rewrite durably replaces all stored events with the given ones. It also records the highest ID passed to
-	// reserve, even if that call failed.
+	// rewrite durably replaces all stored events with the given ones. It also saves the upper bound on event
+	// IDs, even if an earlier attempt to save that bound failed.
 	rewrite(events []Event) error
 	// length returns the number of stored lines, counting both events and bookkeeping lines.
 	length() int
@@ -27,8 +27,8 @@ type storage interface {
 type writer struct {
 	storage  storage
 	retained func() []Event // returns the events that the storage must still hold after it is rewritten
-	// maxLines is how long the events file may grow before it is rewritten without its old events. It also
-	// limits how many events may wait in memory to be written.
+	// maxLines is the maximum number of lines in the events file. A full file is rewritten without its old
+	// events. The same limit applies to events waiting to be written.
 	maxLines int
 	logger   *slog.Logger
 	done     chan struct{} // closed when the goroutine exits
@@ -74,13 +74,13 @@ func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 	return events, w.newest, w.closed
 }
 
-// retryIDs is the number of event IDs that are assigned between two attempts to write after a storage error. It
-// is much smaller than idBlock, so that several attempts happen before the reserved IDs run out.
+// retryIDs is the number of events between attempts to write again after a storage error. Event IDs are
+// reserved on disk in blocks, and several attempts must fit in before a block runs out.
 const retryIDs = idBlock / 16
 
-// run writes events until the writer is closed. After a storage error it logs a warning and pauses writing,
-// because losing events is better than stopping the node. It then tries to replace the storage's content every
-// retryIDs events, and resumes writing when that succeeds.
+// run writes events until the writer is closed. After a storage error it pauses writing, because losing events
+// is better than stopping the node. It periodically tries to recover by rewriting the file from the events in
+// memory.
 func (w *writer) run() {
 	defer close(w.done)
 	failed, triedAt := false, uint64(0)
@@ -92,7 +92,8 @@ func (w *writer) run() {
 				failed, triedAt = true, newest
 			}
 		} else if newest >= triedAt+retryIDs {
-			// An error from reserve does not matter, because rewrite also stores the reservation.
+			// Raise the upper bound on event IDs. Ignore a failure to save it, because the next call saves it
+			// too.
 			_ = w.storage.reserve(newest + idBlock/2)
 			if failed, triedAt = w.storage.rewrite(w.retained()) != nil, newest; !failed {
 				w.logger.Info("the event log is being written again")
@@ -107,9 +108,8 @@ func (w *writer) run() {
 	}
 }
 
-// write stores events. First it makes sure that the next idBlock/2 event IDs after the newest one are reserved
-// on disk, so that a restart does not reuse them. IDs must be reserved in advance, because Log.Add assigns them
-// without waiting for the disk.
+// write stores events. It also reserves a range of future event IDs on disk, so that Log.Add can assign IDs
+// without waiting and a restart does not reuse them.
 func (w *writer) write(events []Event, newest uint64) error {
 	if err := w.storage.reserve(newest + idBlock/2); err != nil {
 		return err

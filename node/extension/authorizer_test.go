@@ -40,9 +40,8 @@ func setWriteVersion(t *testing.T, f *os.File, version byte) {
 	}
 }
 
-// A connection that was opened on a read-only replica can write after the replica becomes writable. This holds
-// even if an SQLite authorizer denies pragmas. The test also checks that the SQLite extension lsnode.so does
-// not ask the node for its role during those writes.
+// A connection that was opened on a read-only replica can write once the replica becomes writable, even if the
+// application forbids PRAGMA statements. Those writes must not cause extra role queries to the node.
 func TestPragmasForbidden(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -69,11 +68,11 @@ func TestPragmasForbidden(t *testing.T) {
 	}
 }
 
-// When a commit does not reach a quorum, the application gets an error message that says why. The message
-// matters because go-sqlite3 reports only the generic code SQLITE_ERROR.
+// When a commit does not reach a quorum, the error message says why. The message matters because go-sqlite3
+// reports only a generic error code.
 //
-// To produce that message, lsnode.so calls an SQL function internally. The test then forbids SQL functions with
-// an SQLite authorizer. The commit's error must not turn into a misleading "not authorized".
+// The SQLite extension raises that error through an SQL function. If the application forbids SQL functions, the
+// message must not become a misleading "not authorized".
 func TestUnconfirmedText(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)

@@ -81,11 +81,11 @@ func (s *Server) exec(ctx context.Context, conn net.Conn, in *bufio.Reader, requ
 	return resultOf(answer.Body)
 }
 
-// batchOf returns a batch that applies the caller's pragma settings and then runs the statement as its last
-// step. It rejects text that is not valid UTF-8, which the JSON protocol would alter.
+// batchOf returns a batch that applies the caller's pragmas and then runs the caller's statement. It rejects
+// text that is not valid UTF-8, which the JSON protocol would alter.
 //
-// The statement runs only if the first pragma, foreign_keys, succeeds. The others may fail: a primary of an
-// earlier version rejects them, and writes must keep working during a rolling upgrade.
+// Only the first pragma, foreign_keys, has to succeed. Older primaries do not support the rest, and writes must
+// keep working during a rolling upgrade.
 func batchOf(text string, args []any) (*hrana.Batch, error) {
 	pragmas, sql := cutSettings(text)
 	if !utf8.ValidString(sql) {

@@ -117,8 +117,8 @@ func TestExec(t *testing.T) {
 	}
 }
 
-// lsnode_exec is rejected in a transaction that has written, where it would wait for that transaction's own
-// lock. It works in a transaction that has only read.
+// The SQL function lsnode_exec runs a write over a separate connection. It must fail inside a write
+// transaction, where it would deadlock, but work inside a read transaction.
 func TestExecWithinWrite(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "app.db")
 	startServer(t, &sqlNode{server: engine.NewServer(), path: path}, path)

@@ -154,8 +154,8 @@ func mustFail(t *testing.T, db *sql.Conn, why, statement string) {
 
 const both = "BEGIN; INSERT INTO a VALUES(1); INSERT INTO second.b VALUES(1); COMMIT"
 
-// If the node loses and regains the primary role between a commit and the extension's request to confirm
-// it, the application gets an error.
+// A commit fails if the node briefly loses the primary role before the commit is known to be on a quorum. A
+// failover could have lost it.
 func TestCommitBeforeLapse(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -174,12 +174,10 @@ func TestCommitBeforeLapse(t *testing.T) {
 	run(t, db, "SELECT 1 WHERE 0", both)
 }
 
-// A commit made with SQLite's backup API must be confirmed by the node like any other. SQLite notifies
-// lsnode.so of commits only when an SQL statement ends, and a backup runs no statement. The connection's next
-// statement therefore waits for the confirmation.
+// A write made with SQLite's backup API must reach a quorum like any other commit. The backup itself cannot
+// wait for that, so the connection's next statement does.
 //
-// If the node was briefly not the primary after the backup, the commit may be lost, so that next statement must
-// fail.
+// That statement must fail if a failover may have lost the write in the meantime.
 func TestBackupIntoDatabase(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -228,9 +226,8 @@ func TestLoadLogsNothing(t *testing.T) {
 	}
 }
 
-// untraced is a Python script that loads lsnode.so and runs SQL on two databases. It first installs its own
-// SQLite trace callback. A connection has only one such callback, so lsnode.so no longer sees statements start
-// and end.
+// untraced is a Python script that runs SQL on two databases with lsnode.so loaded. It overrides the SQLite
+// trace callback that lsnode.so uses to see statements start and end.
 const untraced = `
 import sqlite3, sys
 db = sqlite3.connect(sys.argv[1], isolation_level=None)
@@ -245,9 +242,8 @@ for sql in sys.argv[4].split(";"):
 		print(e)
 `
 
-// TestUntracedCommit checks that a commit fails if the node loses and regains the primary role during the
-// commit. To detect this, lsnode.so needs the commit's start time, which it normally records in an SQLite trace
-// callback. In this test, the application has replaced that callback with its own.
+// A commit must fail if the node briefly loses the primary role during it. This must hold even if the
+// application overrides the SQLite trace callback, which lsnode.so normally uses to time commits.
 func TestUntracedCommit(t *testing.T) {
 	if exec.Command("/usr/bin/python3", "-c", "import sqlite3; sqlite3.Connection.enable_load_extension").Run() != nil {
 		t.Skip("no Python here has an SQLite that takes extensions")
@@ -266,9 +262,8 @@ func TestUntracedCommit(t *testing.T) {
 	commit("warning message\n")
 }
 
-// lsnode_sync() also waits until the node has confirmed the commits to attached databases. If the node briefly
-// loses the primary role first, it can no longer confirm them, and lsnode_sync() fails. It keeps failing until
-// the connection commits again.
+// lsnode_sync() also waits for commits in attached databases to reach a quorum. If a failover may have lost
+// those commits, it fails, and keeps failing until the connection commits again.
 func TestSyncOfAttached(t *testing.T) {
 	node := &scriptedNode{}
 	db, _, _ := attached(t, node)
@@ -292,11 +287,10 @@ func TestSyncOfAttached(t *testing.T) {
 	}
 }
 
-// On the primary, lsnode.so switches a new database to WAL mode before the first commit, because it can wait
-// for replication only in that mode. The switch preserves the page size, auto_vacuum and encoding settings.
+// On the primary, lsnode.so switches a new database to WAL mode, so that even the first commit can wait for
+// replication. The switch preserves the page size, auto_vacuum and encoding settings.
 //
-// The test also covers three cases without a switch: the node is a follower, the application has turned waiting
-// off, or there is no node.
+// There is no switch on a follower, without a node, or if the application has turned that waiting off.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
@@ -337,7 +331,8 @@ func TestNewDatabase(t *testing.T) {
 	}
 }
 
-// If the application has defined a function with the name of one of the extension's, commits still wait.
+// Commits wait for replication even if the application has defined its own SQL function named lsnode_role,
+// which clashes with a function of lsnode.so.
 func TestLoadWithFunctionOfSameName(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -23,15 +23,19 @@ import (
 
 // Node is the part of the node that a [Server] uses. It must be safe for concurrent use.
 type Node interface {
-	// Status returns the node's status. The next two methods block: Archived until the archive has the
-	// database's commits, and Wait until local readers see the given position.
+	// Status returns the node's status.
+	//
+	// The Archived method blocks until the archive has the database's commits. The Wait method blocks until
+	// local readers see the given position.
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm blocks until the local commits made before the call are durable on a quorum, and returns a
-	// bookmark that covers them. The begun argument is the [dbfile.Clock] time at which the caller's earliest
-	// unconfirmed commit started. Confirm retries transient failures until ctx is canceled. After an error the
-	// commits may or may not survive a failover.
+	// Confirm blocks until the local commits made before the call are durable on a quorum, and returns the ID
+	// of the last commit. It retries transient failures until ctx is canceled. After an error, the commits may
+	// or may not survive.
+	//
+	// The last argument is the [dbfile.Clock] time at which the caller started committing. Confirm uses it to
+	// detect a failover that may have lost the commits.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
 	// Committed returns a position that includes every commit that was visible on this node before the call. It
 	// fails if the database is unknown or, on the primary, if its latest commits cannot be read from the WAL.
@@ -40,9 +44,8 @@ type Node interface {
 	SQL(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error)
 }
 
-// ErrUnknowable means that the node cannot determine the outcome of a write, and that asking again does not
-// help. For example, a failover may have lost a commit, or the response to an lsnode_exec() call may be
-// incomplete.
+// ErrUnknowable means that the node cannot tell whether a write took effect, and that asking again does not
+// help. For example, the node lost the primary role before the write was known to be replicated.
 var ErrUnknowable = errors.New("this node cannot determine whether the commit survived")
 
 const (
@@ -54,8 +57,8 @@ const (
 	// descriptors for the transaction log. Any further connection gets an error for its first request and is
 	// then closed.
 	maxConnections = 2048
-	// ioTimeout is how long a client may take to read a response or to send an exec payload. It also limits
-	// the wait for the request on a connection beyond maxConnections.
+	// ioTimeout limits how long a client may take to read a response or to send an SQL statement. A client that
+	// exceeds the connection limit also gets this long to send its request.
 	ioTimeout = 10 * time.Second
 	// maxTimeout is the longest timeout that a request may specify.
 	maxTimeout = time.Hour
@@ -89,9 +92,10 @@ func Listen(node Node, database, path string, limiter *ConnLimiter) (*Server, er
 	return s, nil
 }
 
-// listen binds a temporary socket and renames it into place. The replacement must be atomic: if the socket is
-// missing, the extension assumes that the database is not replicated and does not wait for commits. The
-// socket is bound through /proc/self/fd, because socket addresses are limited in length.
+// listen creates the database's socket, replacing any old one atomically. If the socket were briefly missing,
+// lsnode.so would treat the database as unreplicated and let commits return without waiting for a quorum.
+//
+// The socket is bound through /proc/self/fd, because socket addresses are limited in length.
 func (s *Server) listen() error {
 	at := SocketPath(s.path)
 	if is, err := os.Lstat(at); err == nil && is.Mode().Type() != fs.ModeSocket {
@@ -192,7 +196,8 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 		defer func() { <-s.limiter.slots }()
 	default:
 		full = true
-		// This connection only gets an error response. A silent client must not hold it open.
+		// There are too many connections. The client is told so in response to its first request, so limit the
+		// wait for that request.
 		if err := conn.SetReadDeadline(time.Now().Add(ioTimeout)); err != nil {
 			return
 		}
@@ -222,8 +227,8 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// formatResponse returns a response line: "+" and text on success, "-" and the error on failure, or "!" and
-// the error for [ErrUnknowable].
+// formatResponse returns a response line. Its first character is "+" for success, "-" for an error, or "!" if
+// the node cannot tell whether a write took effect.
 func formatResponse(text string, err error) string {
 	sign := "+"
 	if err != nil {

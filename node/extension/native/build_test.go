@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The indexes into SQLite's extension function table, and the SQLITE_ constants, in sqlite.h match SQLite's own
-// headers.
+// This package's sqlite.h copies constants and function table offsets from SQLite's headers. The copies must
+// match the originals.
 func TestSQLiteHeader(t *testing.T) {
 	if _, err := exec.LookPath("cc"); err != nil {
 		t.Skip("there is no C compiler")

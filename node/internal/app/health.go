@@ -119,9 +119,8 @@ func (a *Supervisor) checkRun(ctx context.Context, s child.State) {
 		}
 	}()
 	check := healthCheckOf(*a.settings.Load())
-	// Poll the application only if "lsnode restart-app" has restarted it, --exec-supervise is set, or a health
-	// URL is configured. In any other case the operator has not asked for health checks, so lsnode must not
-	// send any.
+	// Probe the application only if something needs the result: "lsnode restart-app", --exec-supervise, or a
+	// configured health URL. Otherwise it must not get unsolicited requests.
 	for s.Trial || a.Config.ExecSupervise || check.url != "" && !check.anyResponse {
 		err := a.probe(ctx, check)
 		if ctx.Err() != nil {

@@ -157,8 +157,8 @@ func (r *router) View() proxy.View {
 		v.Primary = r.Roles.Primary()
 		return v
 	}
-	// This node is the primary, so use its own ID instead of looking the primary up. A lookup would check the
-	// lease a second time.
+	// Use this node's own ID. Roles.Primary would repeat the role check made above, including its test of the
+	// lease.
 	v.Primary = r.Cluster.Self()
 	term := r.Roles.Session()
 	if term != nil && !term.Leaving.Load() && term.Valid() && r.Roles.Opened() && !r.stopping.Load() &&
@@ -199,8 +199,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 		}
 		err := r.Databases.Wait(ctx, name, pos)
 		if errors.Is(err, api.ErrLineLost) || errors.Is(err, api.ErrUnknownDatabase) {
-			// This node cannot wait for the position: the commit was lost in a failover, or the database is unknown
-			// here (new or removed). ErrLost makes the proxy send the request to the primary.
+			// This replica cannot catch up with what the client has seen: the commit was lost, or the database
+			// is unknown here. ErrLost sends the client's request to the primary instead.
 			err = fmt.Errorf("%w: %w", proxy.ErrLost, err)
 		}
 		if err != nil {
@@ -212,9 +212,8 @@ func (r *router) Reach(ctx context.Context, marks proxy.Marks) error {
 
 // Seen implements [proxy.Cluster].
 func (r *router) Seen() proxy.Marks {
-	// Report the newest position that local readers can have seen in each database. On the primary, that
-	// position is not known exactly, because readers can see a commit before lsnode has read it from the WAL.
-	// Set Unknown there to warn the proxy.
+	// Report the newest commit that local readers can have seen in each database. A primary reports Unknown,
+	// because its readers can see a commit before lsnode does.
 	marks := proxy.Marks{At: map[string]walstream.Position{}, Unknown: r.Roles.Session() != nil}
 	for _, name := range r.names() {
 		if d := r.Databases.Known(name); d != nil {

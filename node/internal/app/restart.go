@@ -67,11 +67,12 @@ func (a *Supervisor) CheckRestart() (hasApplication bool, err error) {
 }
 
 // Restart rereads the configuration, restarts the local application with it, and waits until the application is
-// healthy. It calls drain before stopping the application. Once the application is healthy or the restart has
-// failed, it calls the resume function returned by drain.
+// healthy. If the new process fails, it is retried in the background.
 //
-// While it waits, Restart polls interrupted(). It stops waiting if that function returns an error or the
-// timeout expires. If the new process fails, it is retried in the background.
+// The drain callback pauses incoming traffic. Restart resumes the traffic once the application is healthy or
+// the restart has failed.
+//
+// Restart stops waiting when the timeout expires or the last callback returns an error.
 func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) (resume func()),
 	interrupted func() error) rollout.Result {
 	if a.child == nil {
@@ -86,9 +87,8 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 	pause := func() error {
 		switch {
 		case backoff.Sleep(ctx, restartPollInterval):
-			// Do not call interrupted() while the old application process is still exiting. If it returned an
-			// error, Restart would return early, and the HTTP proxies would resume sending requests to the
-			// exiting process.
+			// Do not give up early while the old process is still exiting. Returning now would resume HTTP
+			// traffic to that process.
 			if s, _ := a.child.State(); s.Wanted && s.Applied != s.Restarts {
 				return nil
 			}
@@ -142,9 +142,10 @@ func (a *Supervisor) Restart(timeout time.Duration, drain func(context.Context) 
 // epoch returns the epoch in which this node is primary, or 0.
 func (a *Supervisor) epoch() uint64 { return lifeForTerm(a.Roles.Session()).Epoch }
 
-// BeginOnce records that the application has called "lsnode once", which runs a command such as a migration on
-// one host of the cluster. Call the first returned function if this host is about to run the command. Call the
-// second when the "lsnode once" call is over.
+// BeginOnce notes that the application's startup has invoked "lsnode once", typically for a database migration.
+// The caller must call end() when that invocation is over.
+//
+// Calling migrating() marks the migration as running on this host, which delays "lsnode restart-app".
 func (a *Supervisor) BeginOnce() (migrating, end func()) {
 	a.onceBegun.Add(1)
 	counted := int64(0)

@@ -29,13 +29,10 @@ const (
 // errDeposed means that this node lost the primary role before it could hand the role over.
 var errDeposed = errors.New("this node is no longer primary")
 
-// keepsFailing reports whether a node should give up the primary role because its application keeps failing.
-// epoch is the node's epoch as primary, or 0. deployEpoch is the value that epoch had at the last "lsnode
-// restart-app".
+// keepsFailing reports whether a primary should give up its role because its application keeps failing.
 //
-// A primary keeps its role if the failing version was deployed in the current epoch and has never worked. The
-// other hosts probably have the same broken version on disk, while their old processes still work. A promotion
-// could restart the application on such a host, and so break it there too.
+// It makes an exception for a version that was deployed in the current epoch and has never worked. Other hosts
+// probably have the same broken version on disk, and a promotion could replace their working process with it.
 func keepsFailing(s child.State, epoch, deployEpoch uint64) bool {
 	return epoch != 0 && s.BackingOff && s.Failures >= maxFailures && (!s.Trial || deployEpoch != epoch)
 }
@@ -86,8 +83,8 @@ func (c *cooldown) try(handOver func() error) error {
 	return nil
 }
 
-// stepDown hands the primary role to another voter. The voter's application must be running or deliberately
-// stopped. For example, an application that runs only on the primary is deliberately stopped on followers.
+// stepDown hands the primary role to another voter. It skips voters whose own application is failing or still
+// starting.
 func (a *Supervisor) stepDown(ctx context.Context) error {
 	s := a.Cluster.State()
 	if s.Paused != nil {

@@ -31,8 +31,8 @@ type Supervisor struct {
 	health atomic.Pointer[health]
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
-	// deployEpoch is this node's epoch as primary when "lsnode restart-app" last restarted the application. It
-	// is 0 if the node was not primary then.
+	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. A
+	// primary does not step down over a broken version deployed in its own epoch.
 	deployEpoch atomic.Uint64
 
 	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
@@ -72,11 +72,8 @@ func (a *Supervisor) perTerm() bool {
 	return a.child != nil && (a.Config.ExecOn == config.ExecPrimary || a.Config.ExecRestart == config.RestartPromote)
 }
 
-// initialLife returns the desired state of the application process at its first start.
-//
-// Some applications must be restarted whenever this node becomes primary, and a new epoch in the desired state
-// triggers that restart. If the node is already a writable primary, initialLife includes the current epoch from
-// the beginning. This spares the new process an immediate restart.
+// initialLife returns the parameters for the application's first start. If the node is already a writable
+// primary, the start counts as the restart for that promotion, so the application is not started twice.
 func (a *Supervisor) initialLife() child.Life {
 	if a.perTerm() && a.Roles.Opened() {
 		return lifeForTerm(a.Roles.Session())
@@ -94,12 +91,9 @@ func lifeForTerm(t *role.Session) child.Life {
 	return child.Life{Runs: true, Epoch: uint64(t.Epoch)}
 }
 
-// CanWrite reports whether, as far as lsnode knows, the local application can write while this node is primary
-// in the given epoch.
-//
-// Some applications are configured to get a new process each time this node becomes primary. For those,
-// CanWrite is true only while the process started for that epoch is running and not stopping. For all others,
-// it is always true.
+// CanWrite reports whether the local application is ready to write while this node is primary in the given
+// epoch. It is false only if the application needs a new process after each promotion, and that process is not
+// running or is being stopped.
 func (a *Supervisor) CanWrite(epoch uint64) bool {
 	return !a.perTerm() || a.child.Lives() == child.Life{Runs: true, Epoch: epoch}
 }
@@ -133,13 +127,13 @@ func (a *Supervisor) Run(onExit func()) (end func() error) {
 	})
 }
 
-// startWhenReady performs the first start of an application that runs on every node. If the application is
-// restarted at each promotion, startWhenReady first waits up to roleTimeout for this node to become a follower
-// or a writable primary.
+// startWhenReady performs the first start of an application that runs on every node.
 //
-// A primary does not wait for the database files, because the application may have to create them. Other nodes
-// wait until their replicas exist, because the application would otherwise create its own files. With
-// Config.DBDir, they also wait until at least one database is known.
+// A follower first waits for its replicas, or the application would create its own database files. A primary
+// does not wait for files, because the application may have to create them.
+//
+// If promotions restart the application, startWhenReady also waits briefly for the node's role to settle, to
+// avoid an immediate restart.
 func (a *Supervisor) startWhenReady(ctx context.Context) {
 	if a.Config.ExecRestart == config.RestartPromote && !a.awaitRole(ctx) {
 		return
@@ -160,20 +154,17 @@ func (a *Supervisor) startWhenReady(ctx context.Context) {
 	close(a.started)
 }
 
-// mayCreate reports whether this node is the primary and the application may create databases.
-//
-// When several hosts bootstrap a cluster together, the primary compares their existing database files before it
-// enables writes. In such a cluster, mayCreate stays false until writes are enabled.
+// mayCreate reports whether the application may create databases, which requires that this node is primary.
+// With --bootstrap-expect of 2 or more, the primary must also have finished comparing the hosts' files and
+// enabled writes.
 func (a *Supervisor) mayCreate() bool {
 	return a.Cluster.Role() == cluster.RolePrimary && (a.Config.Expect < 2 || a.Roles.Opened())
 }
 
-// awaitsComparison reports whether the cluster may still have to choose its initial database files. When
-// several hosts bootstrap a cluster together, each may bring its own files, and the primary compares them. A
-// local database with an empty transaction log is the sign that this may not have happened yet.
+// awaitsComparison reports whether hosts that bootstrap together may still be comparing their database files.
+// It assumes so while any database has an empty transaction log.
 //
-// The application must not start before the comparison. Its writes would make the hosts' files differ, or fail
-// because a file is locked.
+// The application must not start yet, because its writes would make the files differ, or fail on a locked file.
 func (a *Supervisor) awaitsComparison() bool {
 	return a.Config.Expect > 1 && slices.ContainsFunc(a.Databases.Names(), func(name string) bool {
 		return a.Shared.TXLog.Last(name).IsZero()
@@ -196,13 +187,11 @@ func (a *Supervisor) awaitRole(ctx context.Context) bool {
 	return true
 }
 
-// Primary manages the application during one term of this node as primary. The term ends when ctx is done.
-// Primary does nothing unless the application is configured to get a new process in each term. It starts that
-// process once the databases are writable.
+// The Primary method runs for one term of this node as primary, until ctx is done. If the application needs a
+// new process for each term, the method starts that process once the databases are writable.
 //
-// With --exec-on=primary, the application is told to stop when the term ends. Primary does not wait for the
-// exit, because the node must make the databases read-only without delay. That step already waits for open
-// transactions.
+// With --exec-on=primary, it also tells the application to stop at the end. It does not wait for the exit,
+// which would delay making the databases read-only.
 func (a *Supervisor) Primary(ctx context.Context) {
 	if !a.perTerm() {
 		return
@@ -241,9 +230,8 @@ func (a *Supervisor) Resume() {
 	}
 	t := a.Roles.Session()
 	life := lifeForTerm(t)
-	// Start the application, and then check that this node is still primary. Losing the role stops the
-	// application, but a start that races with the loss could undo that stop. In that case, stop the
-	// application again.
+	// The node may lose the primary role just as the application is started. Check again afterward, so that the
+	// application does not keep running on a follower.
 	if a.child.Want(life); lifeForTerm(t) != life {
 		a.child.Want(child.Life{})
 	}

@@ -17,9 +17,8 @@ func term(ctx context.Context, epoch walstream.Epoch) *role.Session {
 	return &role.Session{Ctx: ctx, Session: &database.Session{Epoch: epoch}}
 }
 
-// An application can be configured to get a new process each time the node becomes primary. CanWrite must then
-// accept only the epoch for which the current process was started. In other configurations, it must accept
-// every epoch.
+// If the application is restarted at each promotion, it counts as ready for writes only in the epoch for which
+// it was started. Otherwise it always counts as ready.
 func TestWrites(t *testing.T) {
 	for _, c := range []struct {
 		on, restart string

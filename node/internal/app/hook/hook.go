@@ -34,8 +34,8 @@ type Event struct {
 type Config struct {
 	Commands map[Kind]string // passed to /bin/sh -c; kinds without a command run nothing
 	Timeout  time.Duration   // a command is killed after this time; default 30 s
-	// Marker is the optional path of a file that exists from the start of the promote hook to the end of the
-	// demote hook. If the file exists at startup, the demote hook is run.
+	// Marker is the optional path of a file that records that a promote hook has not yet been undone by a
+	// demote hook. After a crash, the file makes the demote hook run at startup.
 	Marker string
 	// Failed, if set, is called with the error of each failed command. It must not block.
 	Failed func(Kind, error)
@@ -123,9 +123,10 @@ func (r *Runner) next() (Event, bool) {
 	return e, true
 }
 
-// Run runs hooks until ctx is done and the queue is empty, so a graceful shutdown still runs the demote
-// hook. When the time returned by [Config.TimeLeft] has passed, the running command is killed and the rest
-// are skipped. If [Config.Marker] is set, an unfinished demote hook then runs at the next start.
+// Run runs the queued hooks until ctx is done and the queue is empty.
+//
+// [Config.TimeLeft] limits how long hooks may delay a shutdown. A demote hook that does not finish in time runs
+// at the next start, provided that [Config.Marker] is set.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return
@@ -161,8 +162,8 @@ var errStopping = errors.New("the node's shutdown timeout expired")
 // creates the file [Config.Marker] before a promote hook, and removes it after a demote hook.
 func (r *Runner) runHook(ctx context.Context, e Event) {
 	if e.Kind == Promote {
-		// Record on disk that a demote hook is due, before the promote command runs. If the node is killed
-		// during the command, it then finds the record at its next start and runs the demote hook.
+		// Note the promotion on disk first. Even if the node crashes halfway through the promote hook, its next
+		// start then runs the demote hook to clean up.
 		r.setMarker(true)
 	}
 	if command := r.config.Commands[e.Kind]; command != "" {
@@ -179,8 +180,8 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		// The demote hook has finished, so remove the marker file. If a shutdown or crash interrupts the hook,
-		// the file remains and makes the next start run the hook again.
+		// The user's command for losing the primary role has run without being interrupted, so the next start
+		// need not repeat it.
 		r.setMarker(false)
 	}
 }

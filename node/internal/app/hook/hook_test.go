@@ -138,8 +138,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// A slow hook cannot delay shutdown beyond Config.TimeLeft. Here the promote hook hangs, so Run returns without
-// completing the demote hook that is queued behind it. The next start must queue the demote hook again.
+// A user's hook command that hangs cannot delay shutdown indefinitely. If the hook for losing the primary role
+// is skipped as a result, it is queued again when the node restarts.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")

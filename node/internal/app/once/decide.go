@@ -12,8 +12,8 @@ import (
 type view struct {
 	state *state.State
 	req   api.Once
-	// seen is how many runs of the user's command had already ended when this "lsnode once" call began. It
-	// distinguishes old failures from failures that happen while the call waits.
+	// seen is the sequence number of the last attempt at the command that ended before this request arrived. If
+	// a later attempt fails, the request reports the failure instead of retrying.
 	seen     uint64
 	writable bool   // True if this node is primary and its databases are writable.
 	primary  string // name of the primary; "" if unknown
@@ -27,8 +27,8 @@ const (
 	wait action = iota // Wait for a cluster change or the next poll, then decide again.
 	// begin runs the command given to "lsnode once" on this node's host.
 	begin
-	// beginIfUnchanged reruns the command given to "lsnode once" after a failed or interrupted run. It does so
-	// only if the databases are unchanged since that run began.
+	// beginIfUnchanged means to retry a failed or interrupted command, provided that the databases have not
+	// changed since it started.
 	beginIfUnchanged
 	done
 	fail
@@ -59,8 +59,8 @@ func decide(v view) (action, string) {
 			v.primary, v.self)
 }
 
-// decideOnPrimary returns the next action when this node is primary and the requested command is neither
-// running nor done.
+// decideOnPrimary decides how the primary responds to an "lsnode once" call whose command is not running and
+// has not yet succeeded.
 func decideOnPrimary(v view, t state.Task, tried bool) (action, string) {
 	if rival, ok := v.state.TaskRival(v.req.ID, nameSet(v.req.Databases)); ok {
 		return wait, fmt.Sprintf("%s is running %q first (started %s)", rival.Name, rival.Command, formatTime(rival.Began))

@@ -17,9 +17,9 @@
 // before it. Otherwise the command may have been applied in part, and only its author knows whether it is safe
 // to repeat. The requests on all hosts then fail and report the point to roll back to.
 //
-// Restarting the primary's host with a new release moves the primary role to a host that still has the old
-// release. The new migration would then never run. The restarted node may therefore take the role back when its
-// application (--exec) calls "lsnode once". See mayReclaim for the conditions.
+// Only the primary's host can run a migration. But restarting that host with a new release moves the primary
+// role to a host that does not have the new migration. The restarted node may therefore take the role back when
+// its application (--exec) calls "lsnode once". See mayReclaim for the conditions.
 //
 // This package does not run the command. The caller does, on the host that made the request.
 package once

@@ -53,9 +53,8 @@ func (m fingerprint) equal(now fingerprint) bool {
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
-// bookmarks waits until the commits of the given databases are durable on a quorum. It returns each database's
-// bookmark (its position, as text), or "" for a database that does not exist. An empty list means all
-// databases.
+// The bookmarks method returns the ID of each database's last commit, once that commit is durable on a quorum.
+// A database that does not exist gets "". If no databases are given, it covers all of them.
 func (r *attempt) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()

@@ -52,22 +52,18 @@ type Host interface {
 	EndTask(ctx context.Context, e state.EndTask) error
 }
 
-// Run serves one call of "lsnode once", which runs a user's command on one host of the cluster. The client is
-// the "lsnode once" process, and it executes the command itself. Run sends it instructions and the final
-// outcome through the report callback.
+// Run is the node's side of one "lsnode once" call. The "lsnode once" process executes the user's command
+// itself, and Run tells it through the callback whether and when to do so.
 //
-// After telling the client to start the command, Run blocks until the command has ended or must be stopped. If
-// ctx is done first, the command counts as interrupted.
+// Run blocks while the command runs. If ctx is done first, the command counts as interrupted.
 //
-// A failure of the command goes to the report callback and is not an error of Run. Errors mean that the call
-// itself could not be served, for example because the cluster refused it (api.ErrRefused).
+// A failure of the command is not an error of Run. An error means that the call itself could not be served.
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
 	if h.State().TaskRuns(first) {
-		// The user's command is already running for another "lsnode once" call. If that run fails, this call
-		// must report the failure and not retry the command. Only failures from before this call are retried,
-		// so leave the current run out of the count of earlier runs.
+		// Another call is running the command right now. Do not treat that attempt as an old one: if it fails,
+		// this call must report the failure instead of retrying.
 		seen--
 	}
 	tick := time.NewTicker(pollInterval)
@@ -89,8 +85,7 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 			if begun || err != nil {
 				return err
 			}
-			// The user's command could not start yet, so try again in the next iteration. Keep the previous
-			// status text, so that no new message is sent to the client.
+			// The command could not start yet. Keep waiting without sending the client a new progress message.
 			why = last
 		}
 		if why != last {
@@ -116,9 +111,8 @@ func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) er
 // cluster has lost those changes.
 func awaitReplicas(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error, why string) error {
 	t, _ := h.State().Task(req.ID)
-	// t.After holds the databases' positions after the command succeeded. It can be empty, for example if there
-	// were too many databases to store their positions. In that case, catch up with the primary's current
-	// positions instead.
+	// If the positions after the user's command were not recorded, wait for the primary's current positions.
+	// That happens, for example, if there are too many databases.
 	for len(t.After) == 0 {
 		err := h.CatchUp(ctx)
 		if err == nil {
@@ -159,9 +153,8 @@ func failedStep(h Host, req api.Once, why string) api.OnceStep {
 	return withRollbackPoint(api.OnceStep{Step: api.OnceFailed, Text: why}, t)
 }
 
-// withRollbackPoint adds a rollback point to a message for the client. Rolling the databases back to that point
-// undoes the command of t. The point is one TXID per database or, if there were too many databases to store
-// their positions, the command's start time.
+// withRollbackPoint adds to a client message the point to which the user can roll back to undo a task, such as
+// a migration. The point is a TXID per database, or a time if there are too many databases.
 func withRollbackPoint(step api.OnceStep, t state.Task) api.OnceStep {
 	if t.Contents != "" {
 		step.Since = t.Began
@@ -185,12 +178,11 @@ type attempt struct {
 	termDone <-chan struct{} // Closed when this node stops being primary.
 }
 
-// try has the "lsnode once" process run the user's command, and blocks until that run ends. It returns false
-// and no error if the command could not start yet and the caller should try again.
+// The try method tells the "lsnode once" process to run the user's command, and blocks until the command ends.
+// It returns false and no error if the command cannot start yet.
 //
-// onlyIfUnchanged is for repeating a run that failed or was interrupted. If the databases have changed since
-// that run began, try does not repeat it. It reports a failure that includes the text in why, and returns true
-// because the request is finished.
+// With onlyIfUnchanged, it refuses to repeat a command if the databases have changed since the previous attempt
+// began. It then reports a failure to the client and returns true.
 func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (begun bool, err error) {
 	bookmarks, err := r.bookmarks(ctx, r.req.Databases)
 	if err != nil {
@@ -199,9 +191,8 @@ func (r *attempt) try(ctx context.Context, onlyIfUnchanged bool, why string) (be
 	before := fingerprintOf(bookmarks)
 	old, _ := r.h.State().Task(r.req.ID)
 	if onlyIfUnchanged && !fingerprintBefore(old).equal(before) {
-		// The databases have changed since the previous run of the user's command began. The command may be
-		// half applied, so fail instead of repeating it. If that run has no recorded outcome, record it as
-		// interrupted. The "lsnode once" calls on other hosts see the outcome and stop waiting.
+		// The previous attempt may have applied part of its changes, so repeating the command is unsafe. Make
+		// sure that the attempt is recorded as over, so that other hosts stop waiting for it.
 		if err := r.h.EndTask(ctx, state.EndTask{ID: old.ID, Attempt: old.Attempt, End: state.TaskCutOff}); err != nil {
 			return false, permanentError(ctx, err)
 		}
@@ -238,8 +229,7 @@ func (r *attempt) awaitEnd(ctx context.Context, task state.Task) error {
 		case t.Attempt != task.Attempt, t.End == state.TaskCutOff:
 			return r.reportStop()
 		case t.End != "":
-			// The user's command has finished. The "lsnode once" process that ran it already knows the result,
-			// so there is nothing to report.
+			// The client has run the command and reported the result itself, so it needs no further message.
 			return nil
 		}
 		select {
@@ -267,12 +257,11 @@ func (r *attempt) recordInterrupted(ctx context.Context, task state.Task) error 
 	return r.h.EndTask(ctx, state.EndTask{ID: task.ID, Attempt: task.Attempt, End: state.TaskCutOff})
 }
 
-// archiveBefore waits until the databases' current content is archived, so that the user can undo the "lsnode
-// once" command that is about to run. If archiving fails or there is no archive, it returns a warning for the
-// user.
+// archiveBefore archives the databases before a command such as a migration runs, so that the user can roll it
+// back. If that fails or there is no archive, it returns a warning.
 //
-// The boolean result says whether to offer the user a rollback. It is true if an archive is configured and a
-// database exists, even if archiving failed.
+// The boolean result says whether to offer a rollback. It is true even after a failure, because the upload may
+// still complete later.
 func (r *attempt) archiveBefore(ctx context.Context, before map[string]string) (note string, archived bool) {
 	ctx, cancel := context.WithTimeout(ctx, archiveTimeout)
 	defer cancel()
@@ -301,9 +290,10 @@ func permanentError(ctx context.Context, err error) error {
 	return nil
 }
 
-// End records the exit status of a command that "lsnode once" has run. It must be called on the node that told
-// the client to run the command. If the command succeeded, End first waits until its changes are durable on a
-// quorum. It then returns each database's bookmark (its position, as text), or nil if there are more than
+// End records the exit status of a command that "lsnode once" ran on this host. Success is recorded only after
+// the command's changes are durable on a quorum.
+//
+// On success, End returns the ID of each database's last commit, or nil if there are more than
 // state.MaxTaskDatabases databases.
 func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) {
 	t, ok := h.State().Task(e.ID)

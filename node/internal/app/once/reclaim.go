@@ -12,38 +12,36 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// EnvApplication is set in the environment of an application that runs under --exec, so that "lsnode once"
-// can tell a start script from an operator's shell.
+// EnvApplication is an environment variable that marks processes started through --exec. Only those processes
+// can trigger a switchover by calling "lsnode once"; a call from an operator's shell cannot.
 const EnvApplication = "LSNODE_UNDER_EXEC"
 
 const (
-	// A restarted former primary may take the primary role back, so that "lsnode once" can run a new release's
-	// migration on its host. reclaimDelay is how long the node waits first. The delay gives the current
-	// primary's host a chance to run the migration.
+	// reclaimDelay is how long a restarted node waits before asking to become primary again in order to run a
+	// migration. The switchover is unnecessary if the current primary runs the migration in that time.
 	reclaimDelay = 5 * time.Second
-	// reclaimTimeout limits the switchover that makes a restarted node primary again, so that "lsnode once" can
-	// run a migration on its host.
+	// reclaimTimeout limits a switchover that "lsnode once" triggers.
 	reclaimTimeout = 30 * time.Second
 )
 
-// Reclaimer is a [Host] that can become primary again after a restart. A primary hands its role to another node
-// when it shuts down, and Reclaim takes the role back.
+// Reclaimer lets a restarted node ask for the primary role that it gave up at shutdown. The node needs that
+// role if only its host has the application's newest migration.
 type Reclaimer interface {
-	// Successor returns the epoch of the primary that replaced this node when this node shut down. It returns 0
-	// if no such handover is recorded, or if this node has already tried to take the role back.
+	// Successor returns the epoch of the primary that took over when this node last shut down. It returns 0 if
+	// there is no such record, or if Reclaim has been called.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
-	// Reclaim requests a switchover to this node. A node process gets only one attempt, so later calls fail.
+	// Reclaim asks the cluster to make this node primary again. To avoid repeated switchovers, every call after
+	// the first fails.
 	Reclaim(ctx context.Context) error
 }
 
-// mayReclaim reports whether this node may take the primary role back in order to run a "lsnode once" command,
-// such as a migration.
+// mayReclaim reports whether this node may take the primary role back in order to run a migration with "lsnode
+// once".
 //
-// Suppose that the primary's host is restarted with a new release of the application. The primary role moves to
-// a host that still has the old release. Migrations run only on the primary, so the new one would never run.
-// The restarted node should therefore take the role back.
+// Restarting the primary's host with a new release moves the primary role to a host that lacks the new
+// migration. Migrations run only on the primary, so the restarted node needs the role back.
 //
 // Release IDs have no order, so lsnode cannot tell a new release from an outdated one. Two conditions guard
 // against running an outdated migration:
@@ -56,19 +54,18 @@ func mayReclaim(s *state.State, req api.Once, successor uint64, eligible bool) b
 		!begunSince
 }
 
-// reclaimWatch is a timer for one waiting "lsnode once" call. The call's command can run only on the primary,
-// so a restarted former primary may ask for its role back. reclaimWatch delays that switchover by reclaimDelay.
+// reclaimWatch times how long an "lsnode once" call has been waiting for the primary to run its command. After
+// reclaimDelay, a restarted former primary requests a switchover so that it can run the command itself.
 type reclaimWatch struct {
-	// since is when this node first met the conditions for requesting a switchover to itself (see mayReclaim).
-	// It is reset to zero when the conditions no longer hold or the request is made.
+	// The since field is the time at which mayReclaim became true. It is zero while no switchover is being
+	// considered.
 	since time.Time
 }
 
-// step checks whether this node may become primary again in order to run a "lsnode once" command. When the
-// answer has been yes for a period of reclaimDelay, step requests a switchover.
+// The step method requests a switchover to this node once mayReclaim has been true for reclaimDelay.
 //
-// A failed switchover is only reported to the user, and "lsnode once" keeps waiting. step returns an error only
-// if the report callback fails.
+// A failed switchover is reported to the user, and "lsnode once" keeps waiting. An error is returned only if
+// that reporting fails.
 func (w *reclaimWatch) step(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	r, ok := h.(Reclaimer)
 	if _, primary := h.Names(); !ok || primary == "" || !mayReclaim(h.State(), req, r.Successor(), r.Eligible()) {
@@ -112,9 +109,8 @@ func RecordHandover(dataDir, cluster string, successor uint64) error {
 	return durable.WriteJSON(handoverPath(dataDir), handoverRecord{Version: 1, Cluster: cluster, Successor: successor}, 0o600)
 }
 
-// ReadHandover returns the epoch that [RecordHandover] saved in the data directory. That epoch belongs to the
-// primary that replaced this node when this node shut down. The result is 0 if there is no readable record for
-// the given cluster.
+// ReadHandover returns the epoch that [RecordHandover] saved at shutdown, or 0 if there is none for this
+// cluster. A restarted node uses it to check that its successor is still primary.
 func ReadHandover(dataDir, cluster string) (successor uint64) {
 	var r handoverRecord
 	if err := durable.ReadJSON(handoverPath(dataDir), 1, &r); err != nil || r.Cluster != cluster {
@@ -123,7 +119,6 @@ func ReadHandover(dataDir, cluster string) (successor uint64) {
 	return r.Successor
 }
 
-// ForgetHandover deletes the file that [RecordHandover] wrote when this node gave up the primary role at
-// shutdown. The file entitles the node to ask for the role back. The node deletes it before asking, so that it
-// asks only once, even across restarts.
+// ForgetHandover deletes the file that [RecordHandover] wrote. A restarted node calls it before requesting a
+// switchover back to itself, so that another restart does not repeat the request.
 func ForgetHandover(dataDir string) error { return durable.Remove(handoverPath(dataDir)) }
