@@ -8,17 +8,16 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestBranchPointIsKept checks that a former primary can reconstruct its database as it was just before the
-// commits that it lost in a failover. This must work whether or not those commits reached the transaction log.
-// The old page contents come from that log or, failing that, from a copy of the cluster's database.
+// TestBranchPointIsKept checks that a former primary can reconstruct its database without the commits that a
+// failover lost. This must work whether or not those commits reached the transaction log.
 func TestBranchPointIsKept(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name string
 		cut  walstream.TXID
 		want string
-		// base makes the test empty the transaction log. The old page contents must then come from a copy of
-		// the database instead.
+		// Whether the test empties the transaction log. Undoing the lost commits then needs pages from another
+		// copy of the database.
 		base bool
 	}{
 		{"logged and not captured", 3, "1 2", false},

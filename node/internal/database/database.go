@@ -31,9 +31,8 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	return d
 }
 
-// syncOverlap is how long a sync (a wait until a quorum has the commits on disk) may run before the next
-// sync starts concurrently. Requests that arrive in the meantime share the next sync. With a nearby quorum,
-// that is cheaper and no slower than one sync per request.
+// syncOverlap is how long new sync requests wait for a running sync before they start another. Waiting lets
+// them share one round trip to the quorum.
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.

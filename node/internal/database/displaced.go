@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// handOverWithin is the default for [Session.HandOverWithin]: how long a primary whose file was replaced
-// tries to switch over before it ends its term without a successor.
+// handOverWithin is the default for [Session.HandOverWithin]: how long a primary that has lost its database
+// file looks for a successor.
 const handOverWithin = 15 * time.Second
 
 // displaced reports whether err means that the database's files were replaced, removed, damaged or modified
@@ -36,8 +36,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return c.Ignore(ctx, wrong.Pages)
 	case reconcile.HandOver:
 		return r.handOver(ctx, c, wrong)
-	// This node is the only voter, so it must stay primary and continue with whatever the file now contains.
-	// Return an ordinary error, which makes [Primary.Run] reopen the file and retry.
+	// No other node can take over, so accept whatever the database file now contains. The errors returned here
+	// make [Primary.Run] reopen the file.
 	case reconcile.Capture:
 		if rewritten {
 			d.MarkOverwritten(ctx)
@@ -50,15 +50,15 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		d.RemoveStaleWAL()
 		return errors.Join(reason, d.AwaitReplacement(ctx))
 	}
-	// Something other than SQLite wrote to the file, so the latest commits may be corrupt. They must not reach
-	// another node. A switchover would send them, so stop being primary without one.
+	// Something other than SQLite wrote to the file, so the latest commits may be corrupt. Step down without a
+	// switchover, which would send those commits to another node.
 	if rewritten {
 		d.MarkOverwritten(ctx)
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// This node must stop being primary. Normally it does so by a switchover, which passes its last commits to
-	// the next primary. That is pointless if the WAL is unusable, because those commits cannot be read.
+	// If the WAL is unusable, there are no last commits to pass to a successor. Step down immediately, without
+	// a switchover.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
@@ -73,12 +73,10 @@ var errWALLost = errors.New("the -wal or -shm file was removed or damaged; appli
 // lostWALWait limits how long drainLostWAL waits for an application's write transaction to finish.
 const lostWALWait = 2 * time.Second
 
-// drainLostWAL rescues the last commits after someone has deleted the -wal or -shm file. This process still has
-// the deleted files open, so it can copy the commits to the transaction log. It then makes the database
-// read-only.
+// drainLostWAL tries to rescue the last commits after someone has deleted the -wal or -shm file, which this
+// process still has open. On success, it makes the database read-only.
 //
-// If the open files are damaged, it does neither. Any commits that it cannot rescue are left for recovery to
-// quarantine.
+// Commits that it cannot rescue are left for recovery to set aside.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
 	d.Progress.SetState(api.StateRefused, errWALLost)
@@ -107,16 +105,15 @@ func (r *Primary) refuse(reason error) error {
 	return err
 }
 
-// handOver responds to damaged pages in the primary's database file. A node cannot repair its file while it is
-// primary, so handOver tries a switchover.
+// handOver tries a switchover because this primary's database file has damaged pages. A node cannot repair its
+// file while it is primary.
 //
-// It returns an error, which ends this node's time as primary, if a repair is then possible. That is the case
-// if another node took over, or if this node's own transaction log has good copies of the pages. Otherwise the
-// node stays primary and tolerates the damage.
+// A non-nil error makes the caller step down. handOver returns nil if no other node can take over and the local
+// transaction log cannot repair the pages.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
-	// Damaged pages in the database file have interrupted replication. Tell the WAL reader to ignore those
-	// pages, so that new commits are still replicated.
+	// Replication stops when it detects damaged pages. Tell it to tolerate these, so that new commits still
+	// reach the followers.
 	if err := c.Ignore(ctx, wrong.Pages); err != nil {
 		return err
 	}
@@ -129,11 +126,11 @@ func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *captu
 	return nil
 }
 
-// stepDown tries to make another node primary after this node's database file was replaced. This node still has
-// the old file's WAL open, so it can send the last commits to its successor.
+// stepDown tries to make another node primary, because this node's database file was deleted or replaced. The
+// old WAL is still open, so the successor can get the last commits.
 //
-// If no node takes over in time, or the last commits prove unsafe to send, stepDown gives up. It returns the
-// given error with details added, and the caller must stop acting as primary.
+// It gives up after a timeout, or if those commits may be corrupt. It then returns the given error with details
+// added, and the caller must stop acting as primary.
 func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) error {
 	d, wait := r.Database, backoff.MinDelay
 	for began := time.Now(); ctx.Err() == nil; wait = backoff.Wait(ctx, wait) {
@@ -141,21 +138,19 @@ func (r *Primary) stepDown(ctx context.Context, c *capture.Capture, err error) e
 		if failed == nil {
 			break
 		}
-		// Before the next switchover attempt, read any new commits from the WAL. That may reveal that something
-		// other than SQLite wrote to the database file. In that case give up: the commits may be corrupt and
-		// must not reach another node.
+		// Read any new commits from the WAL, which also checks the database file. If something other than
+		// SQLite wrote to the file, give up: the commits may be corrupt and must not reach another node.
 		switch _, ferr := c.Flush(ctx); {
 		case errors.Is(ferr, capture.ErrRewritten):
 			return errors.Join(err, ferr, d.Replica.NoteOdd())
-		// The database file was replaced, so commits not yet read from the WAL may mix pages of the old and the
-		// new file.
+		// The database file was replaced, so the remaining commits may be corrupt. Give up instead of passing
+		// them to another node.
 		case errors.Is(ferr, capture.ErrReplaced):
 			return errors.Join(err, ferr)
 		}
 		if time.Since(began) > cmp.Or(r.Session.HandOverWithin, handOverWithin) {
-			// The switchover has timed out. The database file was replaced on disk, but applications may still
-			// be writing to the old one. Log the old file's last commits and make it read-only, so that further
-			// writes fail instead of being lost.
+			// No successor was found in time. Applications may still have the deleted database file open. Save
+			// its last commits and make it read-only, so that further writes fail instead of being lost.
 			if lock, lerr := c.Drain(ctx); lerr != nil || d.Replica.FenceHeld(ctx, lock) != nil {
 				d.Logger.Warn("an application may still be writing to the deleted database file", "database", d.Name,
 					"path", d.Path)

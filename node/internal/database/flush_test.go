@@ -11,9 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// TestFlushOfAReplacedFile checks that Flush fails after an application has deleted and re-created the
-// primary's database file. Commits to the new file are not replicated, so success would be misleading. The
-// primary reacts to the replacement by looking for a successor, and Flush must keep failing during that time.
+// TestFlushOfAReplacedFile checks that Flush, which waits until all commits are logged, fails after the
+// primary's database file is deleted and re-created. Commits to the new file are not replicated. Flush must
+// keep failing while the node attempts a switchover.
 func TestFlushOfAReplacedFile(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)
@@ -49,12 +49,11 @@ func TestFlushOfAReplacedFile(t *testing.T) {
 	dbtest.Must(t, ended())
 }
 
-// TestBackupUnderAnApplicationWithoutItsWAL checks that a primary does not replicate commits to an overwritten
-// file, because they may mix pages of two databases.
+// TestBackupUnderAnApplicationWithoutItsWAL checks that a primary stops replicating once an operator copies a
+// backup over its database file. Later commits could mix pages of two databases.
 //
-// An operator deletes the WAL, which makes the primary start a switchover. The operator then copies a backup
-// over the database file. An application that was connected all along commits a row. The primary must not log
-// that commit, and must step down without waiting for a successor.
+// Here the WAL was deleted first, so the primary is already attempting a switchover. It must step down without
+// waiting for a successor.
 func TestBackupUnderAnApplicationWithoutItsWAL(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

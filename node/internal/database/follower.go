@@ -39,9 +39,8 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// Now returns the cluster's latest record of its epochs and of where each one starts in each database. It
-	// includes databases that were added after the current primary took over. If Now is nil, the fixed record
-	// in Line is used instead.
+	// The Now function returns the cluster's current history of epochs, including databases that were added
+	// during this term. If it is nil, the Line field is used.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
@@ -53,15 +52,16 @@ type Upstream struct {
 	Archive func(ctx context.Context, name string) (*restore.Point, error)
 	// Examine, if not nil, verifies a replica that another program has written to, and repairs any damage.
 	Examine func(context.Context, *Database)
-	// Last returns the position at which the primary's log for a database ends, or false if that is unknown.
-	// The result may be cached, but it was fetched after this node subscribed to the primary's transactions.
-	// Anything newer therefore arrives through that subscription. The field may be nil.
+	// The Last function, if not nil, returns the primary's last position for a database, or false if that is
+	// unknown.
+	//
+	// The result may be stale, but any newer commit is pushed to this node, which subscribed before it asked.
 	Last func(ctx context.Context, db string) (walstream.Position, bool)
 	// LookupChecksum, if not nil, returns the position in the primary's log at which a database had the given
 	// checksum, or zero if there is none.
 	LookupChecksum func(ctx context.Context, db string, sum walstream.Checksum) (walstream.Position, error)
-	// Pulls limits how many databases catch up from other nodes at once, so that they can share connections. A
-	// database that takes long stops counting toward the limit. If Pulls is nil, there is no limit.
+	// Pulls, if not nil, limits how many databases catch up from other nodes concurrently, so that a few
+	// connections suffice. A slow database gives up its slot after a while.
 	Pulls dbfile.Limiter
 
 	clients sync.Map // Maps a node ID to its *pull.Client.
@@ -85,9 +85,8 @@ type Follower struct {
 	missed          chan struct{}
 	lastTip         atomic.Pointer[walstream.Position] // The position that the primary last announced; see ObserveTip.
 	repairRequested chan struct{}                      // signaled when a request is added to pendingRepairs
-	// lookedUp prevents an expensive check from being repeated. If a follower finds an unknown file at the
-	// replica's path, it asks the primary whether the file is an old version of the database. lookedUp is set
-	// once it has an answer. Only the goroutine of [Follower.Run] uses it.
+	// Set once this follower has checked whether an unexpected file at the replica's path is an old version of
+	// the database. The check reads the whole file, so it is not repeated. Only [Follower.Run] uses this field.
 	lookedUp bool
 
 	repairMu       sync.Mutex
@@ -117,8 +116,10 @@ func (f *Follower) Offer(m *stream.Message) {
 func (f *Follower) Nudge() { nudge.Send(f.missed) }
 
 // Run follows the primary until ctx is done. It reports errors and retries with backoff, while readers see the
-// last good state. Once an election for a newer epoch makes this node reject the primary, Run stops retrying
-// and just waits for ctx.
+// last good state.
+//
+// It stops retrying once this node takes part in an election for a newer epoch, but still blocks until ctx is
+// done.
 func (f *Follower) Run(ctx context.Context) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -166,9 +167,8 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// A repair was requested. Overwriting the file is safe at this point: any commits that exist only on
-		// this node have just been saved elsewhere. If the file cannot be opened or is not this cluster's
-		// replica, rename it instead of overwriting it.
+		// A repair was requested. Overwriting the file is safe, because Settle has already backed up any
+		// commits that only this node has. A file that cannot be repaired is renamed instead.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -187,15 +187,16 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	return f.stream(ctx)
 }
 
-// recognise asks the primary whether an unknown file at the replica's path is an earlier state of the
-// database. If so, the file becomes the replica and recognise returns true. Once a check has completed
-// without an error, later calls on this Follower return false.
+// recognise asks the primary whether an unknown file at the replica's path is an earlier state of the database.
+// If so, the file becomes the replica and recognise returns true.
+//
+// The check is expensive, so it is repeated only after an error. A skipped check returns false.
 func (f *Follower) recognise(ctx context.Context) bool {
 	if f.lookedUp || f.Upstream.LookupChecksum == nil {
 		return false
 	}
 	known, err := f.Database.Recognise(ctx, f.lookupChecksum)
-	// Identifying the file requires reading all of it, so try again only if this attempt failed.
+	// The check above reads the whole file, so later calls repeat it only if it failed.
 	f.lookedUp = err == nil
 	if err != nil && ctx.Err() == nil {
 		f.Database.Logger.Warn("cannot determine whether the file at the replica's path is an earlier state of the database",
@@ -297,8 +298,8 @@ func (f *Follower) fillGap(ctx context.Context) error {
 	return err
 }
 
-// handleMessage appends the transaction in a message from the primary to the log, and applies it. It ignores
-// duplicates and messages of other epochs. It returns errGap or errAnnounced if the follower must pull instead.
+// handleMessage logs and applies a transaction that the primary has pushed. It ignores duplicates and messages
+// from other epochs. It returns errGap or errAnnounced if the follower must fetch the data itself.
 func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	h := &m.Header
 	if h.Post.Epoch != f.Upstream.Epoch {
@@ -322,11 +323,10 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive appends a transaction to the end of the log and then applies it to the replica. Pass the
-// transaction's encoded form if it is available, and nil otherwise.
+// receive appends a transaction to the log and then applies it to the replica. Pass the transaction's encoded
+// form if it is available, and nil otherwise.
 //
-// The epoch argument is that of the sender. During an election, a node promises to accept nothing more from
-// older epochs. receive fails if the transaction would break that promise.
+// It fails if this node has joined an election for an epoch newer than the given one.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {
 	var records [][]byte
 	if record != nil {
@@ -343,8 +343,8 @@ func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *
 	return d.ApplyLogged(ctx, txn)
 }
 
-// ObserveTip handles the primary's periodic announcement of its position. If the local log has still not
-// reached the previously announced position, a message was probably lost, so ObserveTip triggers a pull.
+// ObserveTip handles the primary's periodic announcement of its position, and fetches missing commits if a
+// message seems lost. It allows one announcement interval for commits that are still in transit.
 func (f *Follower) ObserveTip(pos walstream.Position, now time.Time) {
 	f.Database.Progress.ObservePrimary(pos, now)
 	last := f.Database.TXLog.Last(f.Database.Name)

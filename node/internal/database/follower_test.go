@@ -163,8 +163,8 @@ func TestFullInbox(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3 4 5")
 }
 
-// After a node has promised a higher epoch to a candidate, it logs no transactions on behalf of the lower
-// epoch. That holds both for transactions that the primary publishes and for those that the node fetches.
+// Once a node has joined an election for a new epoch, it must accept no more transactions from the old primary.
+// This applies to both pushed and fetched transactions.
 func TestNothingOfALowerEpochIsLogged(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -226,9 +226,8 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// TestNothingIsShippedWithoutLease checks that a primary does not log or replicate commits after its lease has
-// expired. When the node later rejoins as a follower, it must set those commits aside for the operator and
-// report them as never logged.
+// TestNothingIsShippedWithoutLease checks that a primary does not replicate commits made after its lease has
+// expired. When it rejoins as a follower, it must save those commits for the operator.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -27,8 +27,10 @@ func (s *testNode) holdOpen() (isOpen func() bool) {
 }
 
 // TestReplaceClosesPooledConnections checks that an unrelated database is still writable after lsnode renames
-// it to make room for a replica. lsnode leaves such a file read-only if any process has it open. It must
-// therefore close its own SQL connections first.
+// it to make room for a replica.
+//
+// A renamed file that is still in use stays read-only to prevent lost writes. lsnode's own connections must not
+// count as such use.
 func TestReplaceClosesPooledConnections(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// handover blocks writers during a switchover or shutdown. Call [handover.Drain], then [handover.Fence]. It
-// owns the write locks until every database is fenced. A caller that gives up earlier, for any reason, must
-// call [handover.Undo].
+// A handover stops writes during a switchover or shutdown. [handover.Drain] takes the databases' write locks,
+// and [handover.Fence] then makes the databases read-only.
+//
+// Unless Fence succeeds, the caller must call [handover.Undo] to release the locks.
 type handover struct {
 	mu   sync.Mutex
 	held map[*Database]*sqlitedb.WriteLock // guarded by mu
@@ -51,9 +52,10 @@ func (h *handover) Drain(ctx context.Context, all []*Database) error {
 	return group.Wait()
 }
 
-// Fence durably makes the databases read-only. It acts on those whose write lock [handover.Drain] acquired.
-// After an error, some may be read-only while the others remain locked. Set replicated if another node has all
-// their commits.
+// Fence durably makes read-only the databases that [handover.Drain] has locked. After an error, some may be
+// read-only while the others remain locked.
+//
+// Pass true if another node has all their commits. Fence then records those commits as handed over.
 func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	var group errgroup.Group
 	group.SetLimit(fenceConcurrency)
@@ -61,8 +63,8 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	intactAt := make(map[*Database]int64, len(h.held))
 	for d, lock := range h.held {
 		group.Go(func() error {
-			// Check that the open database files have not been replaced on disk. The check must come first,
-			// because making the database read-only can cause the files to be closed.
+			// Check now that the open files have not been replaced on disk. The check needs them open, and they
+			// may be closed once the database is read-only.
 			at := d.IntactAt()
 			err := d.FenceHeld(ctx, lock)
 			h.mu.Lock()
@@ -85,10 +87,12 @@ func (h *handover) Fence(ctx context.Context, replicated bool) error {
 	return nil
 }
 
-// Undo makes the databases writable again: it releases the write locks that Drain acquired, and reverts any
-// read-only marks that Fence set. It reverts a mark only if the callback reports that this node still holds its
-// lease. Undo uses its own timeout, since the handover's context may already be canceled. After an error, a
-// database may remain unwritable, so the term must end.
+// Undo makes the databases writable again after a canceled switchover. A database that is already read-only
+// stays so unless the callback confirms that this node is still primary.
+//
+// After an error, a database may remain unwritable, so the node must step down.
+//
+// Undo uses its own timeout, because the switchover's context may already be canceled.
 func (h *handover) Undo(valid func() bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), undoWait)
 	defer cancel()

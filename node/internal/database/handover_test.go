@@ -97,10 +97,9 @@ func TestHandoverFails(t *testing.T) {
 	}
 }
 
-// TestHandoverCoversOnlyCapturedCommits checks HandedSince, which tells whether a commit reached the next
-// primary in a switchover. The answer must be yes for an ordinary commit before the switchover. It must be no
-// for a commit that started afterward. It must also be no if the database file was replaced on disk, because
-// commits to the new file are not replicated.
+// TestHandoverCoversOnlyCapturedCommits checks which commits count as having reached the next primary in a
+// switchover. Earlier commits count, and later ones do not. If the database file was replaced on disk, even
+// earlier commits must not count.
 func TestHandoverCoversOnlyCapturedCommits(t *testing.T) {
 	t.Parallel()
 	for _, replace := range []bool{false, true} {

@@ -34,8 +34,8 @@ func (s *testNode) aside() []string {
 }
 
 // TestReplacedFileRejectsLateWriter checks the --replace flag, which renames an unrelated database to make room
-// for a replica. An application may have opened that database just before the rename, without locking it yet.
-// Its writes would silently go to the renamed file, so that file must stay read-only.
+// for a replica. If an application has that database open, the renamed file must be read-only. Otherwise the
+// application would write to it unnoticed.
 func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -55,8 +55,8 @@ func TestReplacedFileRejectsLateWriter(t *testing.T) {
 	})
 }
 
-// TestFreezeInitial checks that FreezeInitial locks a database against writers without modifying it. It also
-// checks the returned checksum: once replication starts, the transaction log must show the same one.
+// TestFreezeInitial checks that FreezeInitial locks a database against writers without modifying it. It must
+// also return the same database checksum that replication later computes.
 func TestFreezeInitial(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {
@@ -82,9 +82,9 @@ func TestFreezeInitial(t *testing.T) {
 	})
 }
 
-// When several hosts already have a file for a new database, the primary compares the files and chooses
-// one. A follower keeps its file if it equals the chosen one, and renames it if it was compared and not
-// chosen. It refuses a different file that was never compared or has changed since.
+// Several hosts may already have a file for a new database, and the primary chooses one of them. A follower
+// must reuse an identical file, and rename a file that was rejected. If its file differs and was never
+// considered in its current state, it must report an error.
 func TestFollowerWithInitialFile(t *testing.T) {
 	t.Parallel()
 	eachJournalMode(t, func(t *testing.T, create string) {

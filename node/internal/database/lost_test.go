@@ -68,9 +68,8 @@ func TestSyncCopy(t *testing.T) {
 	})
 }
 
-// TestLeaveUnrepaired checks that a broken replica does not taint a backup that replaces it. LacksReplica must
-// be true while the broken file is in place. The test renames that file with MoveUnrepairedAside and puts a
-// backup at its path. LacksReplica must then be false.
+// TestLeaveUnrepaired checks that a replica's "needs repair" state does not carry over to a backup that is put
+// in its place.
 func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)

@@ -29,23 +29,21 @@ type Session struct {
 	// Valid reports whether this node may still accept writes. That requires an unexpired lease. It also
 	// requires that the guard, a watchdog process, has not made the databases read-only in this epoch.
 	Valid func() bool
-	// HandingOver is set during a switchover and at the end of a clean shutdown. Both make all databases
-	// read-only themselves. The flag tells each [Primary] to expect that and not to interfere.
+	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
+	// goroutines that replicate them not to treat that as a failure.
 	HandingOver atomic.Bool
 	Register    func(ctx context.Context, db string) error // adds a new database to the cluster state
-	// Registered reports whether a database has been added to the cluster state. It stays true after the
-	// database is unregistered, so that a removal is not mistaken for an interrupted registration. If the field
-	// is nil, every database counts as registered.
+	// Registered reports whether a database was ever added to the cluster state. Removed databases count, so
+	// that the primary does not add them again. If the field is nil, every database counts as registered.
 	Registered func(db string) bool
 	// OnWrite is called for each transaction that is captured from the WAL, except those found while the
 	// database is being opened.
 	OnWrite func()
 	Sole    func() bool // reports whether this node is the only voter, so that no other node can become primary
-	// Newest, if not nil, checks that this node has the latest data of a database. That is in doubt if the
-	// database was registered again after this node became primary, because the election did not consider it.
+	// The Newest function, if not nil, returns an error unless this node is known to have a database's latest
+	// data. After an error, the node must not accept writes to that database.
 	//
-	// Newest returns an error if another node may have newer data, or if it cannot update the cluster state.
-	// This node must then not accept writes to the database.
+	// The election does not guarantee this for a database that was added back to the cluster afterward.
 	Newest func(ctx context.Context, db string) error
 	// HandOver switches over to another node. It returns nil once this term has ended, or an error if no node
 	// can take over.
@@ -53,12 +51,14 @@ type Session struct {
 	// HandOverWithin limits how long a primary looks for a successor after its database file was replaced on
 	// disk. Such a primary steps down because it no longer has the cluster's data. Zero selects the default.
 	HandOverWithin time.Duration
-	// Compare, if not nil, is called before this node starts to replicate its local file as a new database. It
-	// returns an error while other hosts have, or may have, a different file for that database.
+	// Compare, if not nil, checks that no other host has a conflicting file for a database that is about to be
+	// replicated for the first time. After an error, the caller retries later.
 	Compare func(ctx context.Context, d *Database) error
-	// Fetch is called when this primary has no usable data for a database. If the cluster already replicates
-	// the database, Fetch copies it from another node. If the database is new and its file is on another node,
-	// Fetch tries to make that node primary.
+	// Fetch is called when this primary has no usable data for a database. It normally copies the database from
+	// another node.
+	//
+	// Only a primary can start replicating a new database. If another node has the new file, Fetch therefore
+	// tries a switchover to that node.
 	//
 	// The error wraps [ErrNoSource] if no reachable node has any data. After any other error, the caller should
 	// retry later.
@@ -69,9 +69,8 @@ type Session struct {
 // mayWrite reports whether applications may currently write on this node.
 func (t *Session) mayWrite() bool { return !t.HandingOver.Load() && t.Valid() }
 
-// awaitWritable blocks until applications may write again and returns true, or returns false when ctx is
-// done. A term that seemed over can continue: a renewal may arrive just after the lease expired, or a
-// switchover may fail.
+// awaitWritable blocks until applications may write again, for example after a late lease renewal or a failed
+// switchover. It returns false if ctx is done.
 func (t *Session) awaitWritable(ctx context.Context) bool {
 	for !t.mayWrite() {
 		if !backoff.Sleep(ctx, termPollInterval) {
@@ -124,8 +123,8 @@ func (r *Primary) Run(ctx context.Context) error {
 		why := err.Error()
 		if r.notCreated(err) {
 			err = fmt.Errorf("%w: %w", dbfile.ErrNotCreated, err)
-			// The errors for a missing file and an empty file differ. Treat them as one, so that only one message is
-			// logged.
+			// A database that is being created is first missing and then empty. Give both states the same
+			// reason, so that only one message is logged.
 			why = "unmade"
 		}
 		r.Database.Progress.SetState(api.StateRefused, err)
@@ -143,9 +142,9 @@ func (r *Primary) Run(ctx context.Context) error {
 	return nil
 }
 
-// fencedBySwitchover is called after the primary has unexpectedly found its database read-only. It reports
-// whether a switchover explains that. It returns true if a switchover is in progress. It also returns true if
-// the database has become writable again, as happens when a switchover fails.
+// fencedBySwitchover reports whether a switchover explains why the primary has just found its database
+// read-only. The switchover may still be running, or may have failed and already made the database writable
+// again.
 func (r *Primary) fencedBySwitchover() bool {
 	if r.Session.HandingOver.Load() {
 		return true
@@ -232,11 +231,11 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 			if err = r.handleDisplaced(ctx, c, err); err != nil {
 				return err
 			}
-			// A few pages of the file are damaged, but this node stays primary. Keep replicating new commits.
+			// The file has damaged pages, but no other node can take over. Keep replicating new commits.
 			continue
 		}
-		// If the lease has expired, wait in case it is renewed late, and then resume. No commit is missed,
-		// because this node holds a read lock on the WAL throughout.
+		// The lease has expired, but a renewal may still be on its way. If one arrives, continue reading the
+		// WAL. No commit is missed, because this node keeps its read lock.
 		if errors.Is(err, dbfile.ErrDeposed) && r.Session.awaitWritable(ctx) {
 			r.Database.Logger.Info("the lease was renewed just in time; capture continues", "database", r.Database.Name)
 			continue
@@ -254,12 +253,10 @@ func (r *Primary) runCapture(ctx context.Context, c *capture.Capture) (err error
 	}
 }
 
-// drainAndFence runs when this node stops being primary. It copies the last commits from the WAL to the
-// transaction log and makes the database read-only. Elections compare transaction logs, so they would overlook
-// commits that are only in the WAL. It does nothing during a switchover or if this node is the only voter.
+// drainAndFence logs the last commits and makes the database read-only when this node stops being primary.
+// Elections compare transaction logs, so commits that are only in the WAL would not count.
 //
-// This is a best effort. For example, the log rejects the commits once an election for a newer epoch has
-// reached this node. After a failure, the node makes the database read-only when [Primary.Run] has returned.
+// It does nothing during a switchover or on the only voter. If it fails, the database is made read-only later.
 func (r *Primary) drainAndFence(c *capture.Capture) {
 	if r.Session.HandingOver.Load() || r.Session.Sole() {
 		return
@@ -312,8 +309,7 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	record := d.Replica.Record()
-	// written is true if applications may have made commits that are not in the transaction log. Those commits
-	// must be read from the database and replicated.
+	// Whether applications may have made commits that are not in the transaction log yet.
 	written := record.Open || !record.Mine
 	last, _ := d.TXLog.LastHeader(d.Name)
 	var err error
@@ -323,9 +319,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		}
 	}
 	if !written {
-		// After a failover, change the schema version so that connections reload the schema: they may have cached
-		// changes that the failover lost. This is unnecessary after a switchover or on a sole voter, where no
-		// commits are lost.
+		// A failover can lose a schema change that connections have already cached. Change the schema version,
+		// so that they reload the schema. A switchover or a cluster with one voter loses no commits.
 		if !r.Session.AfterSwitchover && !r.Session.Sole() {
 			if last, err = d.RenewSchema(ctx, r.Session.Epoch, last, r.ship); err != nil {
 				return nil, err
@@ -343,8 +338,8 @@ func (r *Primary) begin(ctx context.Context) (*capture.Capture, error) {
 		last.Place = place
 	}
 	c, err := d.Resume(ctx, dbfile.CaptureOptions{Epoch: r.Session.Epoch, Sink: r, Sole: r.Session.Sole()}, last)
-	// Durably record that applications may write to this file. For a file that matched the log, this was done
-	// earlier. A file that may have had unreplicated commits first had to pass the content check just above.
+	// Durably record that applications may write to this file. If the file may hold unlogged commits, this must
+	// wait until Resume has checked its content.
 	if err == nil && written {
 		if err = d.Replica.ExpectWriters(); err != nil {
 			return nil, errors.Join(err, c.Close())
@@ -363,9 +358,8 @@ func (r *Primary) checkNewest(ctx context.Context) error {
 	return r.Session.Newest(ctx, r.Database.Name)
 }
 
-// openOrFetch opens the database. It tries to fetch the database from another node in two cases:
-//   - This node has no transaction log for the database, and the file is missing or has no rows.
-//   - This node has a log but no usable replica, and the cluster has other voters.
+// openOrFetch opens the database. If this node has no usable data for it, openOrFetch tries to get the data
+// from another node.
 func (r *Primary) openOrFetch(ctx context.Context) error {
 	d := r.Database
 	if r.Session.Compare != nil && d.TXLog.Last(d.Name).IsZero() {
@@ -398,9 +392,8 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// This node made the local file read-only because it had no rows and was expected to be overwritten with
-	// another node's data. It turns out that no other node has the database. Make the file writable again, so
-	// that the application can use it.
+	// This empty file was made read-only to await another node's data, but no node has any. Make it writable
+	// again. The Fence call only prepares for Unfence.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}
@@ -425,9 +418,10 @@ func (r *Primary) findReplica(ctx context.Context) error {
 	return nil
 }
 
-// openEpoch logs and publishes a record that marks the start of this primary's epoch. The record also says
-// where to continue reading the WAL, which is normally its current end. Pass true if the WAL may hold commits
-// that are not logged yet. Reading then continues from the last logged commit, so that they are not skipped.
+// openEpoch logs and publishes a record that marks the start of this primary's epoch.
+//
+// The last argument says whether the WAL may hold commits that are not logged yet. If it is false, replication
+// starts at the WAL's current end.
 func (r *Primary) openEpoch(ctx context.Context, last walstream.Header, written bool) (walstream.Header, error) {
 	h := last
 	h.Kind, h.Time, h.Pre, h.Post.Epoch = walstream.KindEpoch, r.Database.Now(), last.Post, r.Session.Epoch

@@ -33,8 +33,7 @@ func (f *Follower) pull(ctx context.Context, query pull.Since) error {
 }
 
 // timeline returns the cluster's history of epochs, which determines the local commits that a follower may
-// keep. It returns the latest version as long as the primary described by t is still the newest one. Otherwise
-// it returns the version from when that primary took over.
+// keep. If t's primary has been replaced, it returns the history as of that primary's election.
 func (t *Upstream) timeline() state.Line {
 	if t.Now != nil {
 		if line := t.Now(); line.Newest() == uint64(t.Epoch) {
@@ -90,8 +89,8 @@ func (t *Upstream) client(node string) *pull.Client {
 // It is not a failure.
 var errQuiet = errors.New("nothing more to pull")
 
-// followLinger is how long a streaming pull (see [pull.Since].Follow) stays open to wait for the next large
-// transaction. Without that wait, each transaction of a bulk load would need its own connection and handshake.
+// followLinger is how long a follower keeps a download open after a large transaction, in case another follows.
+// Otherwise each transaction of a bulk load would need a new request.
 const followLinger = 20 * time.Millisecond
 
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
@@ -120,8 +119,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 	defer quiet.Stop()
 	buffer := new(pull.RecordBuffer)
 	for pulled, err := range client.Since(pullCtx, query) {
-		// If the idle timer fired just as a transaction arrived, dropping that transaction is safe: the primary
-		// also announces it over NATS, which triggers another pull.
+		// The download has been idle for too long, so end it. A transaction that arrived at the last moment can
+		// be ignored, because the primary's announcement of it triggers another download.
 		if errors.Is(err, errQuiet) || !quiet.Stop() {
 			return nil
 		}
@@ -145,8 +144,7 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 }
 
 // onTimeline reports whether position p belongs to the cluster's history, as opposed to a branch that a
-// failover discarded. It tolerates a zero checksum in p, because a large transaction's checksum is not known
-// until all its pages have been read.
+// failover discarded. The checksum in p may be zero if it is not known yet.
 func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end

@@ -27,7 +27,9 @@ func TestOldCopyIsRecognised(t *testing.T) {
 	defer stop()
 	before, err := os.Stat(s.path)
 	dbtest.Must(t, err)
-	for _, row := range []int{4, 5} { // The replica must also be reused when the data directory is lost a second time.
+	// Lose the data directory twice, inserting one new row each time. The replica is stored elsewhere and must
+	// be reused both times.
+	for _, row := range []int{4, 5} {
 		s.wipeDataDir()
 		app.Insert(row)
 		s.follow(primary, 1, timelineOf(), primary.reach(walstream.TXID(row+1)))

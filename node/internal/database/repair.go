@@ -29,8 +29,8 @@ import (
 // cluster's history (its timeline).
 var errOffTimeline = errors.New("the source is not on the cluster's timeline")
 
-// errBehind indicates that a node or the archive offered a database state that lacks commits this node already
-// has. Commits that the cluster discarded in a failover do not count.
+// errBehind indicates that a copy of the database is too old to replace the local replica. Using it would lose
+// commits that are still valid.
 var errBehind = errors.New("the source is behind")
 
 // seed creates a replica of the database when this node has no file for it. It tries the archive first, which
@@ -85,9 +85,8 @@ func (f *Follower) seedFromArchive(ctx context.Context) error {
 	return f.Database.RestoreFromArchive(ctx, f.Upstream.Epoch, p)
 }
 
-// checkSource checks that a copy of the database from another node or the archive may replace the local
-// replica. The copy's position must be part of the cluster's history. The copy must also include every commit
-// of that history that this node already has.
+// checkSource checks that a copy of the database at the given position may replace the local replica. The copy
+// must not contain commits that a failover discarded. It must also have all of this node's valid commits.
 func (d *Database) checkSource(line state.Line, at walstream.Position) error {
 	if !line.OnLine(d.Name, at) {
 		return fmt.Errorf("%w: it is at %s", errOffTimeline, at)
@@ -127,8 +126,8 @@ func (d *Database) repair(ctx context.Context, authority walstream.Epoch, dial p
 	found *dbfile.Report) error {
 	damaged := 0 // Number of damaged pages in the database's status, for the log message below.
 	if found == nil {
-		// Without a report, any page may be damaged. Substitute a report that is marked as incomplete, which
-		// makes the code below recompute the checksums of all pages.
+		// The caller did not say which pages are damaged. Use a list that is marked as incomplete, so that all
+		// pages are checked.
 		found = &dbfile.Report{Unlisted: 1}
 		damaged = d.Progress.Status(d.Name, d.Path, time.Now()).DamagedPages
 	}
@@ -315,11 +314,10 @@ func (d *Database) progressDue() bool {
 	return (last == nil || now.Sub(*last) > progressEvery) && d.reported.CompareAndSwap(last, &now)
 }
 
-// restartLog restarts the log at the position of a repaired or seeded replica, whose content must already be
-// durable. The pages argument is the number of pages that a repair wrote, or 0 for a new replica.
+// restartLog makes the transaction log start over at the position of a new or repaired replica. The replica's
+// content must already be durable. The page count is used only for reporting.
 //
-// A crash just before this call is harmless. At the next start, the node finds that the replica does not match
-// the log, and repairs it again.
+// A crash just before this call is harmless: the node repairs the replica again at the next start.
 func (d *Database) restartLog(ctx context.Context, txn *walstream.Txn, pages int) error {
 	base := txn.Header
 	base.Kind, base.Pre, base.Place = walstream.KindBase, walstream.Position{}, walstream.Place{}

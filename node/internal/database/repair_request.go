@@ -35,10 +35,10 @@ func (f *Follower) RequestPageRepair(found *dbfile.Report) <-chan struct{} {
 // errRepairRequested interrupts streaming so that a requested repair can start.
 var errRepairRequested = errors.New("repairing the replica on request")
 
-// replaceUnopenable lets a repair proceed when the database file is beyond repair. The caller passes the error
-// that it got from opening the file. If the file cannot be opened or is not this cluster's replica,
-// replaceUnopenable renames it. It then returns [dbfile.ErrAbsent], wrapped, so that the caller downloads the
-// whole database. Any other error is returned unchanged.
+// replaceUnopenable handles an error from opening the replica. If the file is unusable or is not this cluster's
+// replica, it is renamed. The result then wraps [dbfile.ErrAbsent], so that the caller downloads a new replica.
+//
+// Other errors are returned unchanged.
 func (d *Database) replaceUnopenable(ctx context.Context, err error) error {
 	if sqlitedb.Refused(err) == "" && !errors.Is(err, dbfile.ErrForeign) {
 		return err
@@ -61,9 +61,10 @@ func (f *Follower) finishRepairs() {
 	f.activeRepairs = nil
 }
 
-// startRepairs marks the pending repair requests as in progress, and reports whether there were any. If exactly
-// one request was pending, it also returns that request's report of damaged pages. A nil report means that all
-// pages must be compared.
+// startRepairs marks the pending repair requests as in progress, and reports whether there were any.
+//
+// It also returns the pages to repair, or nil for all pages. It does not merge the lists of several requests,
+// and returns nil in that case.
 func (f *Follower) startRepairs() (found *dbfile.Report, wanted bool) {
 	select {
 	case <-f.repairRequested:

@@ -14,9 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// promoted simulates a failover after commit 3, and returns the old and the new primary. The old primary has
-// logged one more commit, and has two further commits that are only in its WAL. The new primary runs epoch 2
-// and has committed row 9.
+// promoted simulates a failover that loses commits, and returns the old and the new primary.
+//
+// Both have rows 1 and 2. Only the old primary has rows 3 to 5, and it has logged only row 3. The new primary
+// has inserted row 9 in epoch 2.
 func promoted(t *testing.T) (old, next *testNode, stop func()) {
 	t.Helper()
 	old = newTestNode(t)
@@ -141,8 +142,8 @@ func TestSourceOffTheLine(t *testing.T) {
 	old, next, stop := promoted(t)
 	defer stop()
 	s := newTestNode(t)
-	// The node that the test copies from is in epoch 2. Build a cluster history that goes straight from epoch 1
-	// to epoch 3, so that this node's data is not part of it.
+	// The source node is in epoch 2. Build a cluster history that skips epoch 2, so that the source's data is
+	// not part of it.
 	line := timelineOf(walstream.Position{Epoch: 1, TXID: 2, Checksum: dbtest.At(1, 2).Checksum})
 	line.Terms[1].Epoch = 3
 	if err := s.d.RestoreReplica(t.Context(), 3, next.dial(), line); !errors.Is(err, errOffTimeline) {

@@ -16,8 +16,8 @@ func otherDatabase(t *testing.T, mode string) string {
 	return other
 }
 
-// If the primary's file is replaced or removed during a switchover, no connection can write once Fence has
-// returned. That matters because the next primary starts to accept writes at that point.
+// A switchover must block all writes on the old primary, even if its database file is replaced or removed at
+// that moment. Otherwise two nodes would accept writes.
 func TestFenceCoversTheFileAtThePath(t *testing.T) {
 	t.Parallel()
 	for _, mode := range []string{"wal", "delete", "removed"} {
@@ -58,8 +58,8 @@ func TestStopFencesTheFileAtThePath(t *testing.T) {
 			t.Parallel()
 			primary, s, app, stop := followed(t)
 			defer stop()
-			// The follower may have stopped before it opened the database file. Call Fence to be sure that the
-			// file is open.
+			// The test needs the database to be open. Fence, which makes it read-only, opens it as a side
+			// effect.
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			dbtest.Run(t, c.command, otherDatabase(t, c.mode), s.path)
 			dbtest.Must(t, s.d.CloseFenced(t.Context()))

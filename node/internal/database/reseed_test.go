@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// If a database was re-created on another node, the node that had the old database quarantines its commits and
-// replicates the new one. This also works if that node learns of the re-creation only after it has started to
-// follow.
+// If a database is re-created from scratch on a new primary, a follower must save its old copy and replicate
+// the new database. This must work even if the follower learns of the change late.
 func TestBegunAnewElsewhere(t *testing.T) {
 	t.Parallel()
 	anew := timelineOf(walstream.Position{})
@@ -50,9 +49,8 @@ func TestBegunAnewElsewhere(t *testing.T) {
 	}
 }
 
-// A follower can create its replica although a leftover -wal file lies next to the replica's path. This works
-// with and without a placeholder (an empty read-only database) at that path. A non-empty -wal is renamed, not
-// deleted.
+// A leftover -wal file must not keep a follower from creating its replica. If that file is not empty, it must
+// be renamed, not deleted.
 func TestSeedBesideStrayWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, _, stop := followed(t)

@@ -20,11 +20,10 @@ import (
 )
 
 // RestoreFromArchive creates a read-only replica from a restore point in the archive, and restarts the log at
-// that position. The replica must not exist yet. Downloaded objects are kept until the restore succeeds, so an
-// interrupted restore can resume.
+// that position. The replica must not exist yet. An interrupted restore can resume without repeating its
+// downloads.
 //
-// The restore runs on behalf of the given epoch. It fails if an election for a newer epoch has reached this
-// node.
+// It fails if this node has joined an election for an epoch newer than the given one.
 func (d *Database) RestoreFromArchive(ctx context.Context, authority walstream.Epoch, p *restore.Point) error {
 	spooled, err := spool.Open(p.Store, d.archiveSpoolPath())
 	if err != nil {
@@ -71,9 +70,8 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Check that no election for a newer epoch has reached this node, and hold off such elections until the
-		// restore is complete. Do this only after the slow download, so that an election is not kept waiting
-		// for it.
+		// Fail if the epoch is outdated, and otherwise block elections until the restore is complete. Do this
+		// after the slow download, so that elections are blocked only briefly.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave
@@ -156,8 +154,8 @@ func (d *Database) PathOccupant(ctx context.Context) (Occupant, error) {
 		return free, nil
 	}
 	if _, err := os.Stat(d.AppliedPath()); err != nil {
-		// An earlier restore would have left a state file for this database. There is none, so the database
-		// file must have come from somewhere else.
+		// lsnode writes a state file for each database that it restores. There is none here, so this database
+		// file is not the result of an earlier restore.
 		return Foreign, nil
 	}
 	if err := d.Open(ctx, false); err != nil {

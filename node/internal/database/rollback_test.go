@@ -30,8 +30,8 @@ func (s *testNode) rollBack(to dbfile.Content) (int, error) {
 	return s.d.RollBack(s.t.Context(), to, func(walstream.Position) error { return nil }, func() bool { return true })
 }
 
-// A rollback is a single commit, whether the database grows or shrinks. It does not disturb readers, and
-// replicates like any other commit.
+// Restoring a live database to an earlier state takes a single commit, whether the database grows or shrinks.
+// That commit does not disturb readers, and replicates like any other.
 func TestPutBack(t *testing.T) {
 	t.Parallel()
 	primary, follower := newTestNode(t), newTestNode(t)

@@ -42,21 +42,19 @@ func afterPowerLoss(t *testing.T) *testNode {
 	return s
 }
 
-// After a power loss, the node reapplies the logged commits that its file lacks. It quarantines logged commits
-// that are not in the cluster's history. It also quarantines the file if an application has written to it since
-// the power loss.
+// After a power loss, a node must reapply the logged commits that its database file lacks. Commits that the
+// cluster does not have must be saved for the operator.
 func TestFileLosesPower(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		wrote string // row that an application inserts before lsnode starts
 		cut   int    // Number of commits at the end of the log that are not in the cluster's history.
-		// If keep is set, the node recovers as a candidate for primary, not as a follower.
+		// Whether the node recovers in order to become primary, instead of a follower.
 		keep   bool
 		repair bool
 		rows   string   // expected rows in the file afterwards
 		kept   []string // expected rows in each quarantine entry
-		// logged has one number for each database copy that the node should set aside. It says how many of the
-		// copy's lost commits had reached the transaction log.
+		// Expected value of the Logged field in each quarantine entry.
 		logged []uint64
 	}{
 		"as follower":                 {rows: "1 2 3 4"},

@@ -94,8 +94,8 @@ func recreateWithSameInode(t *testing.T, path string) {
 		f, err := os.CreateTemp(aside, "")
 		dbtest.Must(t, err)
 		dbtest.Must(t, f.Close())
-		// The new file did not get the deleted file's inode number. Move it away instead of deleting it, so
-		// that the next attempt cannot get the same number again.
+		// The inode number is not the wanted one. Move the file away instead of deleting it, so that the next
+		// attempt gets a different number.
 		dbtest.Must(t, os.Rename(path, f.Name()))
 	}
 	t.Skip("this file system gives no inode's number again")

@@ -8,9 +8,10 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A connection must reload its cached schema after a failover that loses a schema change. Here the failover
-// loses a table that the connection has used, and the new primary creates a different table. Both schemas then
-// have the same number of changes, but the connection must not confuse the two tables.
+// A connection must reload its cached schema after a failover loses a schema change.
+//
+// SQLite detects a stale schema by a change counter. Here the old and the new primary each create one table, so
+// their counters could match although their schemas differ.
 func TestConnectionForgetsLostTables(t *testing.T) {
 	t.Parallel()
 	old, successor, app, stop := followed(t)
@@ -57,9 +58,8 @@ func TestReadersLeaveCopyOfAnotherPageSize(t *testing.T) {
 	}
 }
 
-// After a failover, the new primary makes a commit that only changes the schema version. That commit holds no
-// application data, so losing it in a second failover creates no quarantine entry. If application commits are
-// lost with it, the entry counts only those.
+// After a failover, lsnode makes a commit of its own to change the schema version. If a second failover loses
+// that commit, it must not be reported as lost data.
 func TestRenewedSchemaIsNoLostCommit(t *testing.T) {
 	t.Parallel()
 	for _, commits := range []uint64{0, 2} {

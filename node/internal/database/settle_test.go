@@ -92,7 +92,7 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	if out := app.Run("INSERT INTO t VALUES(6);"); !strings.Contains(out, "readonly") {
 		t.Errorf("a write after it: %q", out)
 	}
-	// Comparing the file with the cluster's history again, even after a crash, adds no quarantine entry.
+	// Running recovery again after a crash must not save the lost commits a second time.
 	s.crash()
 	repair, err = s.settle(timelineOf(s.at(3)), false)
 	if err != nil || !repair {
@@ -101,8 +101,8 @@ func TestDeposedPrimaryKeepsItsTail(t *testing.T) {
 	s.quarantineEntry()
 }
 
-// A node crashes after it quarantines its file, but before it removes the lost commits from its log. After the
-// restart, it removes those commits and adds no quarantine entry.
+// A former primary saves the commits that a failover lost, and then removes them from its log. After a crash
+// between those steps, it must finish the removal without saving them again.
 func TestLogIsCutAfterACrash(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -122,8 +122,8 @@ func TestLogIsCutAfterACrash(t *testing.T) {
 	}
 }
 
-// Commits that never reached the log are quarantined even if SQLite has since removed the WAL. The node finds
-// them by comparing pages, so the quarantine entry marks its number of commits as inexact.
+// A former primary must save its unreplicated commits for the operator, even if SQLite has since removed the
+// WAL. It cannot count them without the WAL, so it must mark their number as inexact.
 func TestUncountedTailIsKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -146,7 +146,8 @@ func TestUncountedTailIsKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4 5")
 }
 
-// A primary that stopped after logging all commits quarantines nothing when it becomes a follower.
+// If a former primary has no commits that the cluster lacks, it becomes a follower without a repair and sets no
+// data aside.
 func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	t.Parallel()
 	for what, gone := range map[string]bool{"with its WAL": false, "without": true} {
@@ -174,8 +175,8 @@ func TestNothingIsKeptWithoutNeed(t *testing.T) {
 	}
 }
 
-// A primary stops and leaves its database writable, and an application commits while the node is down. If the
-// same node becomes primary again, it logs those commits instead of quarantining them.
+// An application may commit while lsnode is down on the primary. If the same node becomes primary again, it
+// must keep and replicate those commits.
 func TestCommitsStayForTheNextTerm(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -406,9 +407,8 @@ func TestReplaceSparesOwnCopies(t *testing.T) {
 	}
 }
 
-// A node without a log refuses to replicate an existing read-only replica as a new database. Otherwise a
-// follower that lost its data directory could start a second cluster, and two primaries would accept writes to
-// the same data.
+// A follower that has lost its data directory must not start a new cluster from its old replica. Otherwise two
+// primaries would accept writes to the same data.
 func TestFencedFileIsNotAdopted(t *testing.T) {
 	t.Parallel()
 	_, follower, _, stop := followed(t)
@@ -434,8 +434,8 @@ func TestFencedFileIsNotAdopted(t *testing.T) {
 	s.wantRecord("nothing")
 }
 
-// Commits that never reached the log are quarantined before a repair overwrites them. This holds even if the
-// node has lost the state file that records whether applications could write to the database.
+// A former primary must save its unreplicated commits before a repair overwrites them. It must do so even if it
+// has lost its record that the database was writable.
 func TestForgottenWritesAreKept(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)
@@ -465,9 +465,8 @@ func TestForgottenWritesAreKept(t *testing.T) {
 	dbtest.WantRows(t, copied, "1 2 3 4")
 }
 
-// If commits were made while lsnode was stopped and their WAL is gone, the primary logs them as one
-// transaction. Their number is then unknown. If a failover loses that transaction, its quarantine entry marks
-// the number of commits as inexact.
+// A node may have to replicate an unknown number of commits as one transaction, because their WAL is gone. If a
+// failover loses that transaction, the reported number of lost commits must be marked as inexact.
 func TestCommitsShippedAsOneAreNotCounted(t *testing.T) {
 	t.Parallel()
 	for _, uncounted := range []bool{false, true} {

@@ -16,9 +16,10 @@ type backfillRequest struct {
 	saved  chan error // buffered; receives the result of saving the new offset
 }
 
-// Backfill resends all rows of the given tables to a receiver, interleaved with the ongoing changes. It
-// returns once the request is saved in the cluster state, so that any later primary continues the backfill.
+// Backfill resends all rows of the given tables to a webhook or NATS stream, interleaved with ongoing changes.
 // If the request is rejected, the error wraps [ErrBackfill].
+//
+// It returns once the request is saved in the cluster state, so that the backfill survives a failover.
 func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error {
 	i := slices.IndexFunc(s.cfg.Receivers, func(r Receiver) bool { return r.Name == pair.Receiver })
 	if i < 0 || !s.cfg.Receivers[i].Wants(pair.Database) {
@@ -40,8 +41,8 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery pauses when it suspects that an excluded column was renamed. Do not resend tables during such a
-	// pause. A resend would skip the rename event and reveal the column's values under the new name.
+	// Delivery is paused because a column that the user wants hidden may have been renamed. Refuse to resend
+	// rows, which could reveal that column under its new name.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}

@@ -31,9 +31,8 @@ type delivery struct {
 	done     <-chan struct{} // closed when the delivery is stopped
 
 	backfills chan backfillRequest
-	// blocked is true while the next event is withheld because it might reveal values that the sink's options
-	// exclude, for example after a column is renamed. Only the callback returned by eventHandler uses this
-	// field.
+	// blocked is true while sending is paused, because the next event might reveal data that the user wants
+	// hidden. Only the callback returned by eventHandler uses it.
 	blocked bool
 
 	mu      sync.Mutex
@@ -43,8 +42,8 @@ type delivery struct {
 	warning string    // a likely mistake in the sink's options that does not stop delivery; guarded by mu
 }
 
-// run delivers events until ctx is canceled. When a request to resend tables arrives, run pauses sending, saves
-// the request in the cluster state, and resumes.
+// run delivers events until ctx is canceled. It also handles user requests to resend tables. Each such request
+// changes the delivery's position, so run restarts sending from there.
 func (d *delivery) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		following, interrupt := context.WithCancel(ctx)
@@ -82,9 +81,10 @@ func (d *delivery) followWithRetries(ctx context.Context) {
 	}
 }
 
-// follow sends the events after the given offset to the receiver. It saves the offset in the cluster state
-// first, because message IDs are partly derived from it. After a failover, the next primary must derive the
-// same IDs, or the receiver could not recognize duplicates.
+// follow sends change events, starting after the given offset.
+//
+// Message IDs depend on the offset, so follow first saves it in the cluster state. That lets the next primary
+// resend messages with the same IDs after a failover.
 func (d *delivery) follow(ctx context.Context, at offset) error {
 	if err := d.persistOffset(ctx, at); err != nil {
 		return err
@@ -98,19 +98,17 @@ func (d *delivery) follow(ctx context.Context, at offset) error {
 	return d.sender.cfg.Node.Follow(ctx, d.database, at.id, d.to.selection.filter(), handle)
 }
 
-// eventHandler returns a callback that sends change log events to the receiver in batches. A batch never spans
-// two transactions, so changes that are resent after a failover form the same batches.
+// eventHandler returns a callback that sends change events to the receiver in batches. A batch never spans two
+// transactions, so changes that are resent after a failover form the same batches.
 //
-// After a failover, the next primary resumes from the progress that was last saved in the cluster state. That
-// progress may normally lag. While a table's existing rows are being sent, however, the callback must save it
-// at three points:
+// After a failover, the next primary resumes from the last saved progress. While it copies whole tables to the
+// receiver, the callback must therefore save its progress at three points:
 //   - Before the "begin" event, which makes the receiver discard its data. Otherwise the next primary might
-//     never send the rows that replace that data.
-//   - Before each table's first row. Otherwise the next primary would consider the table unsent and skip its
-//     changes. The receiver could then miss the deletion of a row that it already has.
-//   - Before the "complete" event, which follows the last row. Changes have different IDs while rows are being
-//     sent. If the next primary went back to sending rows, the receiver would not recognize resent changes as
-//     duplicates.
+//     never replace that data.
+//   - Before each table's first row. Otherwise the next primary would skip the table's changes, such as the
+//     deletion of a row already sent.
+//   - Before the "complete" event, which ends the copying. Otherwise the next primary could resend later
+//     changes under new IDs, which defeats deduplication.
 func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.Event) error {
 	var batch []message
 	size, keys := 0, keyGenerator{receiver: d.to.Name, database: d.database}
@@ -127,8 +125,7 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 			at.id, at.tagEpoch, at.complete = changelog.Start, 0, false
 			err = d.persistOffset(ctx, at)
 			at.begins++
-			// The receiver is about to discard its data and get all rows again, so the events still waiting in
-			// the batch are obsolete.
+			// A Begin event tells the client to discard all its data, so drop the events that are not sent yet.
 			batch, size = nil, 0
 		case changelog.Complete:
 			if err = flush(); err == nil {
@@ -158,9 +155,8 @@ func (d *delivery) eventHandler(ctx context.Context, at offset) func(changelog.E
 		if err := flush(); err != nil {
 			return err
 		}
-		// Sending succeeded, so clear the error shown in the status. A heartbeat, which has no Type, does not
-		// count as success while delivery is paused to protect excluded columns. Every retry starts with a
-		// heartbeat, so the error would otherwise keep disappearing and coming back.
+		// Sending succeeded, so clear the error in the status. While delivery is blocked, ignore heartbeats,
+		// which have no Type. Each retry sends a heartbeat, so the error would flicker.
 		if e.Type != "" || !d.blocked {
 			d.blocked = false
 			d.recordResult(nil)
@@ -185,9 +181,8 @@ func (d *delivery) persistOffset(ctx context.Context, at offset) error {
 	want := at.String()
 	saved := func() bool { return d.sender.cfg.Node.Offset(Pair{d.to.Name, d.database}) == want }
 	for failed := 0; !saved(); failed++ {
-		// Back off if writing to the cluster state failed. The write can also succeed but leave out this
-		// receiver's progress, for example if the database was just unregistered. Back off if that repeats, to
-		// avoid a busy loop.
+		// Back off after an error. A save can also succeed without storing this offset, so back off on later
+		// attempts too, to avoid a busy loop.
 		if err := d.sender.saveOffsetsUnless(ctx, saved); err != nil || failed > 0 && !saved() {
 			d.waitToRetry(ctx, failed, err)
 		}

@@ -16,13 +16,13 @@ import (
 // not exist.
 const ifExists = "-if-exists"
 
-// errExclusion means that delivery to a receiver is suspended, because it might reveal values that the sink's
-// options exclude.
+// errExclusion means that sending row changes is paused, because data that the user wants hidden might leak.
+// For example, a hidden column may have been renamed.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion names a table or column that a sink must not receive, and that is expected to exist. If the name is
-// not found, it may be mistyped, or a migration may have changed it. The excluded data could then leak under
-// its real name, so delivery pauses.
+// exclusion names a table or column that the user wants left out of the change stream.
+//
+// If nothing has that name, delivery pauses. Otherwise a typo or a rename could leak the data.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -55,12 +55,13 @@ func (x exclusion) checkSchema(tables map[string][]string) error {
 	return x.unmatched("no table has that column")
 }
 
-// checkEvent guards against leaking a column that the user has excluded from a sink. It returns an error if e
-// suggests that such a column was renamed. One sign is a row that lacks the column. The other is a drop of the
-// column's table, because renaming both table and column in one transaction appears as a drop and a create.
+// checkEvent returns an error if e suggests that a column that the user wants hidden was renamed. Columns are
+// hidden by name, so the new name would leak the values.
 //
-// checkEvent uses only the event, because the database's current schema may be much newer. It ignores
-// exclusions that apply to all tables.
+// A dropped table is also suspect, because a table rename can appear as a drop and a create.
+//
+// checkEvent uses only the event, because the current schema may be much newer. It ignores exclusions that
+// apply to all tables.
 func checkEvent(required []exclusion, e changelog.Event) error {
 	drop := e.Type == changelog.Schema && debezium.IsDrop(e.Data)
 	if e.Type != changelog.Change && !drop || !slices.ContainsFunc(required, func(x exclusion) bool { return x.column != "" }) {
@@ -102,19 +103,18 @@ func hasColumn(row map[string]json.RawMessage, folded string) bool {
 // the state for one call to [Node.Follow].
 type exclusionCheck struct {
 	*delivery
-	// current is true if the last attempt to read the database's schema succeeded. The result is then reused
-	// until the next "schema" or "begin" event.
+	// Whether the last attempt to read the database's schema succeeded. If it failed, the next event triggers
+	// another attempt.
 	current bool
-	// hold is the error from the last check of the database's schema, or nil. If the sink has required
-	// exclusions, this error blocks its row events.
+	// The error from the last schema check, or nil. It keeps row changes from being sent if they might reveal
+	// data that the user wants hidden.
 	hold error
 }
 
-// check returns an error if sending e might reveal data that the user has excluded from the sink.
+// check returns an error if sending e might reveal a table or column that the user wants hidden.
 //
-// For example, an excluded table may not exist. Its name may then be mistyped, and its rows would leak under
-// the real name. In that case check rejects all row events. It accepts other events, so that an empty database
-// whose tables have yet to be created causes no error.
+// For example, if the user mistypes the name of a table to hide, check rejects all row changes. It accepts
+// other events, so a database that has no tables yet causes no error.
 func (c *exclusionCheck) check(e changelog.Event) error {
 	s := c.to.selection
 	if len(s.required) == 0 && len(s.tables) == 0 {
@@ -132,9 +132,10 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema checks that the names which the user has excluded from the sink exist in the database's latest
-// schema. If one is missing, or the schema cannot be read, it stores an error for [exclusionCheck.check] to
-// return. It also warns about selected tables that do not exist.
+// inspectSchema looks in the current schema for the tables and columns that the user wants hidden. A name that
+// is not found may be a typo that would leak data, so inspectSchema stores an error.
+//
+// It also warns about requested tables that do not exist.
 func (c *exclusionCheck) inspectSchema() {
 	tables, err := c.sender.cfg.Node.Columns(c.database)
 	if c.current, c.hold = err == nil, nil; err != nil {
@@ -149,8 +150,8 @@ func (c *exclusionCheck) inspectSchema() {
 	c.warnMissingTables(tables)
 }
 
-// warnMissingTables warns, in the delivery's status and in the log, about table= options that match none of the
-// given tables.
+// warnMissingTables warns if the user has subscribed to a table that is not among the given ones. The warning
+// goes to the log and the status output.
 func (d *delivery) warnMissingTables(tables map[string][]string) {
 	missing := slices.DeleteFunc(slices.Clone(d.to.selection.tables), func(name string) bool {
 		_, ok := tables[name]

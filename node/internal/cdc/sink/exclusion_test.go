@@ -65,9 +65,9 @@ func TestMigrationHoldsDelivery(t *testing.T) {
 	}
 }
 
-// TestRenameDuringSnapshotHoldsDelivery checks that renaming an excluded column does not leak its values to a
-// new webhook. The rename happens before the table's existing rows are sent, so the sender never sees a rename
-// event. It must still notice that the column is missing, and stop sending.
+// TestRenameDuringSnapshotHoldsDelivery checks that a column hidden from a webhook stays hidden if it is
+// renamed just before the table is first copied. The webhook's stream then has no rename event, but sending
+// must still stop.
 func TestRenameDuringSnapshotHoldsDelivery(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, hiddenRows)
 	started, renamed := make(chan struct{}, 1), make(chan struct{})

@@ -31,8 +31,7 @@ type cluster struct {
 	err     error           // if set, SaveOffsets fails with it; guarded by mu
 
 	epoch uint64 // the epoch in which the next Sender runs
-	// startAtEnd becomes [Config.StartAtEnd] when a test starts a [Sender]. It marks the receivers that get
-	// only new changes and no existing rows.
+	// The value of [Config.StartAtEnd] for each [Sender] that a test starts.
 	startAtEnd map[Pair]bool
 }
 
@@ -182,9 +181,8 @@ type webhookBody struct {
 func (s *shop) apply(id string, body []byte) {
 	if had, again := s.applied[id]; again {
 		s.repeated++
-		// A resent request must be identical to the original, with two exceptions. Requests that carry a
-		// table's existing rows may be batched differently, so they are not compared. Requests without a commit
-		// time get the current time as their timestamp, so only their data is compared.
+		// A resent request must equal the original. If it has no commit time, its timestamp can differ, so
+		// compare only the data. Skip requests that copy existing rows, which may be batched differently.
 		if strings.HasSuffix(id, "/begin") || strings.HasSuffix(id, "/complete") || bytes.Contains(body, []byte(`"ts_ms":-`)) {
 			had, body = had[bytes.Index(had, []byte(`"data"`)):], body[bytes.Index(body, []byte(`"data"`)):]
 		}

@@ -47,16 +47,15 @@ type keyGenerator struct {
 	receiver, database string
 
 	last string // ID of the previous event
-	// repeated tells apart consecutive row events that have the same event ID. It counts the repeats, and is
-	// appended to the deduplication key so that each row gets a different key.
+	// Number of consecutive row events that have repeated the previous event ID. It is appended to the
+	// deduplication key, so that each row gets its own key.
 	repeated int
 }
 
-// next returns the key by which a receiver recognizes e as a duplicate.
+// next returns the deduplication key for e. Rows that are resent on purpose get new keys, so that they are not
+// dropped as duplicates.
 //
-// Sometimes a table's rows are sent again on purpose, and the receiver must not drop those. The key therefore
-// includes the number of such resends, which the given offset records. Dots become "~", because webhook
-// signatures use dots as separators.
+// The key contains no dots, because webhook signatures use dots as separators.
 func (n *keyGenerator) next(e changelog.Event, at offset) string {
 	if e.ID != n.last {
 		n.last, n.repeated = e.ID, 0
@@ -104,8 +103,8 @@ func (m *message) meta() (a eventMeta) {
 	return a
 }
 
-// fit replaces the longest values of a row with a marker if the event exceeds limit bytes, as the change
-// log does for very large values. It returns an error if the event is still too large.
+// The fit method shrinks an oversized row event to the given number of bytes by replacing long column values
+// with a placeholder. It returns an error if that is not enough.
 func (m *message) fit(limit int) error {
 	if len(m.Data) > limit {
 		m.Data = debezium.Shorten(m.Data, limit)

@@ -8,35 +8,31 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/changelog"
 )
 
-// offset records a receiver's progress in a change log. It is stored in the cluster state as
+// offset records how far a database's row changes have been delivered to one receiver. It is stored in the
+// cluster state as
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// ID is the last acknowledged event. BEGINS counts how often existing rows were sent. TAG and EPOCH make
-// message IDs unique per receiver. SELECTION lists the receiver's tables and columns. The suffix means that a
-// "complete" event is still due.
+// ID is the last acknowledged event. The struct's fields explain the optional parts.
 //
-// Older lsnode versions do not know TAG;EPOCH;SELECTION. If that part is present, they lose the BEGINS count
-// but still resume at the right event.
+// Older lsnode versions cannot parse the optional parts if TAG is included, but still resume at the right
+// event.
 type offset struct {
-	// id identifies the last event that the receiver acknowledged. It has two special values: "" if the
-	// receiver has no position yet, and [changelog.Start] if all existing rows must be sent first.
+	// id identifies the last change event that was acknowledged. Before the first event, "" means to send only
+	// new changes, and [changelog.Start] means to send all existing rows first.
 	id string
-	// begins counts how often the receiver was sent existing rows, either of the whole database or of
-	// individual tables. The count is part of the message IDs, so that resent rows are not dropped as
-	// duplicates.
+	// Number of times that a full copy of some or all tables was started. It is part of each message ID, so
+	// that resent rows are not dropped as duplicates.
 	begins int
-	// complete is true if all existing rows have been sent, but the receiver has not yet acknowledged the
-	// "complete" event that announces this.
+	// True if an event of type "complete", which tells the client that it now has all rows, is still to be
+	// delivered.
 	complete bool
 
-	// tag is a random string that is included in message IDs, so that unrelated messages are not dropped as
-	// duplicates. A receiver gets a new tag whenever it starts without saved progress. Older lsnode versions
-	// wrote no tag.
+	// tag is a random part of each message ID. It keeps two subscriptions from using the same ID for the same
+	// change, which a shared destination would drop as a duplicate. Older lsnode versions wrote no tag.
 	tag string
-	// tagEpoch is the epoch from which message IDs include the tag; 0 means that they always do. An older
-	// lsnode version may already have sent the events of earlier epochs without a tag. If those events are
-	// resent, they must have the same IDs as before.
+	// tagEpoch is the first epoch whose message IDs include a random tag; 0 means all epochs. An older lsnode
+	// version may have sent earlier events without a tag, and resent events must keep their IDs.
 	tagEpoch uint64
 	// selection records the sink's table and column options, encoded by [selection.String]. Comparing it with
 	// the current options shows which tables the user has added since.
@@ -72,22 +68,19 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether an older lsnode version wrote the offset. Such an offset lacks the random string
-// (the tag) that makes message IDs unique per receiver.
+// untagged reports whether p is in the format of older lsnode versions, which had no tag field.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }
 
-// withBackfill returns a copy of p with an added request to resend all rows of the given tables. An offset must
-// fit in maxOffsetLen bytes. If the table names do not fit, the copy requests all tables instead.
+// withBackfill returns a copy of p from which delivery also resends all rows of the given tables. If their
+// names are too long to store, it resends all tables.
 func (p offset) withBackfill(tables []string) (_ offset, err error) {
 	if p.id, err = changelog.WithBackfill(p.id, tables...); err != nil {
 		return offset{}, err
 	}
-	// Increment the resend counter, which is part of each message ID. With the old IDs, the receiver would drop
-	// the resent rows as duplicates.
-	//
-	// If a "complete" event from an earlier resend is still due, cancel it. This resend ends with its own.
+	// Increment the counter in the message IDs, so that the resent rows are not dropped as duplicates. Also
+	// cancel any pending "complete" event, because more rows now follow.
 	p.begins, p.tagEpoch, p.complete = p.begins+1, 0, false
 	if len(p.String()) > maxOffsetLen {
 		p.id = changelog.Start
@@ -101,19 +94,18 @@ type resumeFacts struct {
 	// startAtEnd is true if the receiver was just added for a database that already existed. The receiver then
 	// gets only new changes, unless it has the option from=start.
 	startAtEnd bool
-	// shared is true if another receiver of the same database still uses the message IDs of older lsnode
-	// versions. Those IDs are the same for all receivers, so this receiver's IDs could collide with them.
+	// True if another receiver of this database's changes uses old-style message IDs. Those IDs do not name the
+	// receiver, so two receivers that use them get identical IDs.
 	shared bool
 	epoch  uint64 // epoch in which this node is primary
-	// tag is a new random string, for use if the receiver needs one to make its message IDs unique.
+	// tag is a random string with which message IDs can be made unique.
 	tag string
 }
 
-// firstOffset decides where delivery to r starts. Normally it continues from the saved progress. With the
-// option from=start, r also gets the existing rows of any tables that were selected since.
+// firstOffset decides where the delivery of row changes to r starts. Normally it continues from the saved
+// progress. Without saved progress, r gets all rows, unless it was just added and wants only new changes.
 //
-// If no progress was saved, r gets all rows. The exception is a newly added receiver that wants only new
-// changes.
+// With the option from=start, r also gets all rows of any table that was added to its subscription.
 func (r *Receiver) firstOffset(f resumeFacts) offset {
 	at := f.saved
 	at.selection = r.selection.String()
@@ -123,9 +115,8 @@ func (r *Receiver) firstOffset(f resumeFacts) offset {
 		}
 		return at
 	}
-	// Older lsnode versions used the same message IDs for all receivers. Switch to unique IDs only if another
-	// receiver still uses the old ones. Otherwise keep the old IDs: during an upgrade, an older node may become
-	// primary and resend events, and their IDs must match.
+	// Old-style message IDs collide if two receivers use them, so switch to unique IDs in that case. Otherwise
+	// keep the old style, so that the IDs still match if an older node becomes primary and resends events.
 	if at.untagged() && f.shared {
 		at.tag, at.tagEpoch = f.tag, f.epoch
 	}

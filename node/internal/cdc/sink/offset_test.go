@@ -43,17 +43,17 @@ func TestMissingOffset(t *testing.T) {
 	}
 }
 
-// TestMessageIDs checks that two sinks get different message IDs for the same change, so that they can share a
-// webhook URL.
+// TestMessageIDs checks that two subscriptions get different message IDs for the same change. Otherwise a
+// webhook that serves both would drop one message as a duplicate.
 //
-// Older lsnode versions used the same IDs for all sinks. After an upgrade, the old IDs must remain in use for
-// changes that may already have been sent. They also remain if there is only one sink.
+// Older lsnode versions used identical IDs. After an upgrade, a change must keep its old ID if it may already
+// have been sent, or if there is only one subscription.
 func TestMessageIDs(t *testing.T) {
 	for name, c := range map[string]struct {
 		receivers []string
 		epoch     uint64 // The sender's epoch. The change under test is always in epoch 1.
 		upgraded  bool
-		// plain is true if all receivers should get the same message IDs, as they did in older lsnode versions.
+		// Whether to expect old-style message IDs, which are identical for all receivers.
 		plain bool
 	}{
 		"new receivers":         {[]string{"a", "b"}, 1, false, false},

@@ -21,9 +21,8 @@ type selection struct {
 	excluded []string // excluded tables
 	columns  []string // excluded columns, each as returned by columnKey
 
-	// required lists the excluded tables and columns that are expected to exist. If one disappears, it may have
-	// been renamed, and its data would be sent under the new name. Delivery pauses to prevent that.
-	// [selection.String] omits this list.
+	// The excluded tables and columns whose names must exist in the schema. A missing name pauses sending,
+	// because a rename could leak the excluded data. [selection.String] omits this list.
 	required []exclusion
 }
 
@@ -89,9 +88,8 @@ func (s selection) addedSince(encoded string) (tables []string, known bool) {
 	return slices.Compact(tables), true
 }
 
-// redact returns a copy of an event's data without the excluded columns. It returns an error in two cases where
-// it cannot hide such a column. The column may be part of the row's key. Or the event may rename the column, so
-// that the exclusion no longer matches it.
+// redact returns a copy of an event's data without the columns that the user wants hidden. It fails if such a
+// column is part of the row's key, or if the event renames such a column.
 func (s selection) redact(e changelog.Event) ([]byte, error) {
 	if len(s.columns) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
 		return slices.Clone(e.Data), nil

@@ -35,9 +35,8 @@ func TestAddedSince(t *testing.T) {
 	}
 }
 
-// TestExclusion checks that a webhook never sees the values of excluded tables and columns. The test covers
-// existing rows, later changes, and a renamed column. Once the exclusions are removed, the webhook must get the
-// missing values without being told to discard its data.
+// TestExclusion checks that a webhook never sees the values of excluded tables and columns, even if a column is
+// renamed. Once the exclusions are removed, the webhook must get the missing values without starting over.
 func TestExclusion(t *testing.T) {
 	w, m, shop, receiver := newSetup(t, "INSERT INTO orders VALUES(1,'open','hidden'); INSERT INTO loose VALUES('hidden')")
 	receiver += "&from=start"

@@ -27,8 +27,10 @@ type Node interface {
 	Columns(db string) (map[string][]string, error)
 	// Offset returns the last saved offset, or "" if there is none.
 	Offset(Pair) string
-	// SaveOffsets stores offsets in the cluster state. Once it returns nil, any later primary sees them. With
-	// an empty map it checks that saving is possible.
+	// SaveOffsets records in the cluster state how far row changes have been delivered. Once it returns nil,
+	// any later primary sees that progress.
+	//
+	// Pass an empty map to test whether saving works.
 	SaveOffsets(ctx context.Context, places map[Pair]string) error
 }
 
@@ -39,9 +41,8 @@ type Config struct {
 	Logger    *slog.Logger  // required
 	Wait      time.Duration // delay before the first retry; default 1s
 	Epoch     uint64        // epoch in which this node is primary
-	// StartAtEnd marks the receivers that were just added to an existing database. They skip its existing rows
-	// and get only new changes, unless they have the option from=start. An unmarked receiver with no saved
-	// progress gets all rows. The Sender modifies the map.
+	// StartAtEnd marks new subscriptions that may skip a database's existing rows and get only new changes. The
+	// option from=start overrides the mark. The Sender modifies the map.
 	StartAtEnd map[Pair]bool
 }
 
@@ -109,8 +110,8 @@ func (s *Sender) Run(ctx context.Context) {
 	_ = s.saveOffsets(last) // on failure the next primary merely resends a few events
 }
 
-// syncDeliveries starts sending each new change log to the receivers that subscribe to it. It also stops the
-// deliveries whose change log is gone.
+// syncDeliveries starts sending the row changes of newly available databases to their subscribers. It stops
+// sending for databases that are gone.
 func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 	lists := s.cfg.Node.Databases()
 	s.mu.Lock()
@@ -130,8 +131,8 @@ func (s *Sender) syncDeliveries(targets []*target, deliveries *sync.WaitGroup) {
 			ctx, stop := context.WithCancel(t.ctx)
 			d := &delivery{to: t, database: db, sender: s, stop: stop, done: ctx.Done(),
 				backfills: make(chan backfillRequest), offset: t.firstOffset(s.resumeFacts(pair))}
-			// A new receiver may skip the database's existing rows, but only this once. If the database is
-			// later unregistered and registered again, the receiver must get all rows.
+			// A new subscription may skip the existing rows only once. If the database is removed and added
+			// again, all its rows must be sent.
 			delete(s.cfg.StartAtEnd, pair)
 			s.all[pair] = d
 			deliveries.Go(func() { d.run(ctx) })
@@ -153,9 +154,8 @@ func (s *Sender) saveOffsets(ctx context.Context) error {
 	return s.saveOffsetsUnless(ctx, func() bool { return false })
 }
 
-// saveOffsetsUnless stores the receivers' progress in the cluster state. Saves run one at a time, so an earlier
-// save may do the caller's work while the caller waits. The callback reports whether that has happened, in
-// which case saveOffsetsUnless does nothing.
+// saveOffsetsUnless stores delivery progress in the cluster state, unless the callback reports that it is
+// already saved. The callback runs after any save in progress has finished.
 func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error {
 	s.saveMu.Lock()
 	defer s.saveMu.Unlock()
@@ -192,8 +192,8 @@ func (s *Sender) saveOffsetsUnless(ctx context.Context, saved func() bool) error
 type Status struct {
 	Receiver string
 	URL      string // the receiver's address, without the parts that may be secret
-	// Offset is the ID of the last event that the receiver acknowledged, or empty if there is none. It is
-	// [changelog.Start] if delivery must begin by sending all existing rows.
+	// Offset is the ID of the last acknowledged change event, or empty if there is none. The special value
+	// [changelog.Start] means that all existing rows are due to be sent.
 	Offset  string
 	Err     error
 	Since   time.Time // when the failures started, if Err is set

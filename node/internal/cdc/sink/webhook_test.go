@@ -13,9 +13,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// TestWebhook checks that a receiver that deduplicates requests ends up with the database's rows, despite
-// error responses and nodes that die before saving their offsets. The receiver also compares each resent
-// request with the original; see shop.apply.
+// TestWebhook checks that a webhook server ends up with exactly the database's rows, despite failed requests
+// and node crashes. The server ignores duplicate requests.
 func TestWebhook(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -65,9 +64,9 @@ func TestWebhook(t *testing.T) {
 	}
 }
 
-// TestDeathAfterAllRows checks that a failover right after the initial snapshot causes no duplicates. The
-// primary dies after it has sent, or tried to send, the "complete" event that ends the snapshot. The next
-// primary must not repeat the snapshot's rows. If it resends a change, it must use the same ID.
+// TestDeathAfterAllRows simulates a failover just after a webhook has received all existing rows. The next
+// primary must not send those rows again. Any later change that it resends must keep its ID, so that the
+// webhook can drop it.
 func TestDeathAfterAllRows(t *testing.T) {
 	for _, delivered := range []bool{true, false} {
 		w := cdctest.New(t)
@@ -108,8 +107,8 @@ func TestDeathAfterAllRows(t *testing.T) {
 	}
 }
 
-// TestAwayForLong checks that a receiver is reset and sent all rows again if the change log no longer reaches
-// back to its offset.
+// TestAwayForLong checks that a webhook gets all rows again if the changes that it missed during an outage are
+// no longer available.
 func TestAwayForLong(t *testing.T) {
 	w := cdctest.New(t)
 	w.Commit(cdctest.Tables, false)
@@ -215,8 +214,8 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// TestClusterCannotKnow checks that a webhook gets no requests until lsnode can record the delivery's progress
-// in the cluster state.
+// TestClusterCannotKnow checks that a webhook gets no requests until the cluster state can be written.
+// Otherwise the next primary would not know where to resume.
 func TestClusterCannotKnow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
