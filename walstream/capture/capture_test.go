@@ -63,8 +63,8 @@ func TestMixed(t *testing.T) {
 				c.spec.Txns = 0
 			}
 			wait := startApp(t, c.spec)
-			// This case tests commits that arrive after an idle period. Keep the application writing until the
-			// Capture has gone through several idle periods, which can take long on a busy machine.
+			// In this case the application pauses between commits. Let it run until ten of those pauses have
+			// been detected as idle periods.
 			if c.name == "rests" {
 				eventually(t, "it rests ten times", func() bool { return w.c.Stats().Rests >= 10 })
 			}
@@ -88,8 +88,8 @@ func TestApplicationCheckpoints(t *testing.T) {
 	t.Logf("slowest checkpoint %v, %.0f/s, %+v", r.Slowest, r.Rate, w.c.Stats())
 }
 
-// With several writers at full speed that never checkpoint, capture misses no commit and makes the WAL restart
-// repeatedly.
+// Three writers commit at full speed and never checkpoint. No commit may be missed, and the WAL must still
+// restart repeatedly.
 func TestSaturated(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(func(c *capture.Config) { c.ForceFrames = 2000 })

@@ -30,8 +30,8 @@ func TestCheckpointDue(t *testing.T) {
 		k := new(checkpointer)
 		k.last.at, k.last.salt, k.last.copied, k.last.stuck = time.Now().Add(-c.ago), salt, c.copied, c.stuck
 		if c.ago == 0 {
-			// Date the last checkpoint in the future, so that the delay after it cannot expire even if the test
-			// runs slowly.
+			// Pretend that the last checkpoint lies in the future, so that it counts as recent however slowly
+			// the test runs.
 			k.last.at = time.Now().Add(hour)
 		}
 		if got := k.due(sqlitefile.IndexHeader{MaxFrame: c.frames, Salt: salt}, c.copied, threshold); got != c.want {

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Run stops with ErrFenced if another process sets the read-only flag in the database header. In this test, an
-// insert commits just before the flag is set. Run finds both commits at once, and must not ship the insert.
+// TestFenced checks that capturing stops with ErrFenced when another process makes the database read-only. An
+// earlier insert that is found in the same poll is not shipped either.
 func TestFenced(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -59,9 +59,8 @@ func TestFenced(t *testing.T) {
 	w.finish([]int64{1, 2})
 }
 
-// Uncaptured counts the commits that have not been shipped. It must leave out lsnode's own commit that clears
-// the read-only flag in the database header, even after that commit is checkpointed. It must still count a
-// later application commit that changes only the header page.
+// lsnode makes a database writable by committing a change to page 1. That commit must not be counted as an
+// application's commit, even after a checkpoint. An application's own change to page 1 must be counted.
 func TestLiftedMarkCopied(t *testing.T) {
 	for want := range 2 {
 		t.Run(fmt.Sprint(want), func(t *testing.T) { liftedMarkCopied(t, want) })

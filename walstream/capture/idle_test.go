@@ -49,9 +49,8 @@ func TestRest(t *testing.T) {
 	eventually(t, "only the three files are open", rested)
 
 	block()
-	// Shipping is now blocked, so the Capture cannot make progress and keeps holding WAL read lock 0. The first
-	// insert restarts the WAL. The lock must then keep the checkpoints below from copying any of the new
-	// frames.
+	// Commit and checkpoint repeatedly while shipping is blocked. No checkpoint may copy the new frames, or a
+	// WAL restart could overwrite them before they are shipped.
 	shell(t, w.path, "insert into log values(2)", "pragma wal_checkpoint(passive)", "insert into log values(3)")
 	shell(t, w.path, "pragma wal_checkpoint(passive)", "insert into log values(4)", "pragma wal_checkpoint(passive)")
 	if h, ok := w.db.Index().Header(); !ok || h.MaxFrame == 0 || w.db.Index().Backfill() != 0 {

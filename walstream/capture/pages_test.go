@@ -102,8 +102,8 @@ func TestShrinkAndGrow(t *testing.T) {
 	}
 }
 
-// Resume returns ErrDiscontinuous if the WAL was deleted while capture was stopped, even though the old and
-// the new WAL are both empty. SQLite deletes the WAL when the last connection closes.
+// An empty WAL does not prove that nothing was committed, because SQLite deletes the WAL when the last
+// connection closes. Resuming from an empty WAL must therefore fail with ErrDiscontinuous.
 func TestEmptyWALProvesNothing(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -126,7 +126,7 @@ func TestEmptyWALProvesNothing(t *testing.T) {
 	w.finish([]int64{1})
 }
 
-// If no page has changed since it was last captured, Rebase ships nothing and the position stays the same.
+// A full comparison of an unchanged database ships nothing, and leaves the position as it was.
 func TestRebaseWithoutDifference(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

@@ -211,8 +211,8 @@ func TestKilled(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Commits made while capture is stopped are shipped later. Resume finds them if the WAL has not restarted
-// meanwhile. Otherwise Rebase finds the changes by comparing pages.
+// Commits made while capturing is stopped are shipped when it starts again. They are read from the WAL if
+// possible, and otherwise found by comparing pages.
 func TestAway(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

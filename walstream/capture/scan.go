@@ -75,8 +75,8 @@ func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// Update returns the changes that make the table of page checksums match the scanned snapshot. They take effect
-// when the caller commits them.
+// Update returns a pending change that brings the page checksums given to [Scan] up to date. Call
+// [pagesum.Update.Commit] to apply it.
 func (d *Difference) Update() *pagesum.Update {
 	u := d.table.Begin(d.snapshot.PageCount(), nil)
 	for _, p := range d.pages {
@@ -85,9 +85,8 @@ func (d *Difference) Update() *pagesum.Update {
 	return u
 }
 
-// Few reports whether a database snapshot deviates only slightly from its expected checksums: one or two pages
-// do not match. It returns false if page 1 is among them, or if the snapshot does not have the expected number
-// of pages.
+// Few reports whether the difference is small enough to suggest minor damage. That means one or two differing
+// pages, with page 1 and the database size unchanged.
 func (d *Difference) Few() bool {
 	return len(d.pages) > 0 && len(d.pages) <= 2 && d.pages[0].no != 1 && d.snapshot.PageCount() == d.table.PageCount()
 }

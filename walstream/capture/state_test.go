@@ -92,9 +92,8 @@ func TestSinkBlocks(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// Capture can be stopped and started repeatedly while an application commits and checkpoints. Resume must not
-// mistake the checkpoints for writes that bypass SQLite. If the WAL has restarted meanwhile, the test starts
-// capture with Rebase instead.
+// TestResumeUnderLoad repeatedly stops and resumes capturing while an application commits and checkpoints. The
+// checkpoints must not be mistaken for writes that bypass SQLite.
 func TestResumeUnderLoad(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)
@@ -181,8 +180,8 @@ func TestFlushAtRestart(t *testing.T) {
 	w.finish(r.IDs)
 }
 
-// If readers occupy all read marks of the wal-index, capture still ships commits. Once the readers have
-// finished, capture does not block FULL, RESTART or TRUNCATE checkpoints.
+// Commits are still shipped when readers occupy all of SQLite's read marks. After those readers finish, our own
+// read lock must not block the application's checkpoints.
 func TestAllMarksInUse(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	block, unblock := w.sinkBlocker()
@@ -442,8 +441,8 @@ func TestDamagedFrames(t *testing.T) {
 	}
 }
 
-// If another file is moved over the database while the old WAL remains, Drain returns ErrReplaced. New
-// commits are based on a mixture of both databases and must not be shipped.
+// If another file is renamed over the database, SQLite combines that file with the old WAL. Commits made in
+// this corrupt state must not be shipped.
 func TestMixtureIsNotShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -465,9 +464,8 @@ func TestMixtureIsNotShipped(t *testing.T) {
 	}
 }
 
-// Commits that mix the pages of two databases are not shipped, even after their WAL file is unlinked. The test
-// renames another database over the original, lets an application commit to the old WAL, and removes that WAL.
-// Flush must then return ErrReplaced.
+// The test renames another file over the database, lets an application commit to the old WAL, and then removes
+// that WAL. The commits may be corrupt and must not be shipped.
 func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -490,8 +488,8 @@ func TestMixtureIsNotShippedAfterWALIsRemoved(t *testing.T) {
 	}
 }
 
-// A client that opens the replaced file, commits and closes deletes the old WAL itself, because it is the last
-// connection to the new file. Its commit mixes two databases and must not be shipped.
+// Another file is renamed over the database. A client then commits to the old WAL, and deletes that WAL when it
+// exits. The commit may be corrupt and must not be shipped.
 func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()
@@ -510,8 +508,8 @@ func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	}
 }
 
-// If the database file and its WAL are known to be gone before a new file appears, the commits in that WAL
-// belong to the old database and are still shipped.
+// A commit made before the database and its WAL were deleted is still shipped, even if a new file appears at
+// the path. The deleted files remain readable through open descriptors.
 func TestCommitsOfRemovedFileAreShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

@@ -108,12 +108,11 @@ func (w *fixture) requireUnsealed() {
 	}
 }
 
-// Close repairs WAL frames that SQLite (up to 3.49) committed without checksums. In this test, Snapshot reads
-// those frames before any regular poll of the WAL does.
+// SQLite up to 3.49 can commit WAL frames without checksums. They must be repaired even if they are first read
+// while taking a snapshot, and not by a regular poll.
 func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	t.Parallel()
-	// Snapshot must be the first to read the commit below. While it waits for the write lock, it polls the WAL
-	// once per Interval, so make that interval too long for a poll to occur.
+	// Effectively disable polling, so that the commit below is read by the snapshot code and not by a poll.
 	w := newRebasedFixture(t, func(c *capture.Config) { c.Interval = time.Hour })
 	run, kill := openShell(t, w.path)
 	run(unsealedSQL)
@@ -132,8 +131,8 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 	w.requireUnsealed()
 	kill()
-	// A bug in SQLite up to 3.49 has left some WAL frames of the commit without checksums. The commit has
-	// already been shipped, but Close must still add them.
+	// A SQLite bug has left some WAL frames without checksums. Closing must repair those frames, even though
+	// they have already been shipped.
 	if err := w.c.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -142,14 +141,14 @@ func TestSnapshotReadsUnsealedFirst(t *testing.T) {
 	}
 }
 
-// Capture repairs WAL frames that SQLite committed without checksums, even if they were written before Capture
-// started. Flush does not succeed until the repair is done, which requires the write lock.
+// SQLite up to 3.49 can commit WAL frames without checksums. They must be repaired even if they predate the
+// start of capturing. [capture.Capture.Flush] must not succeed while such frames remain.
 func TestUnsealedBeforeCapture(t *testing.T) {
 	t.Parallel()
 	w := newFixture(t, newDatabase(t))
 	run, kill := openShell(t, w.path)
-	// The second transaction triggers a bug in SQLite up to 3.49, which leaves some of its WAL frames without
-	// checksums. Until the Capture adds them, WAL recovery would discard that transaction and keep only row 0.
+	// The second transaction triggers a bug in SQLite up to 3.49 that omits WAL checksums. Unless the WAL is
+	// repaired, crash recovery would discard that transaction.
 	run("insert into log values(0);" + unsealedSQL + "commit;")
 	w.requireUnsealed()
 	w.start(func(c *capture.Config) { c.Poll, c.RestAfter = 10*time.Millisecond, time.Hour })

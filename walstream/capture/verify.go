@@ -12,8 +12,7 @@ import (
 // fileState records the checkpoint progress and the database file's change time and size. If the file changes
 // without checkpoint progress, a process has bypassed SQLite.
 type fileState struct {
-	// The at field schedules the periodic check of a few pages for writes that bypassed SQLite. The next check
-	// is due Config.Poll after this time.
+	// at holds the time at which a sample of pages was last checked for damage.
 	at                  time.Time
 	salt                sqlitefile.Salt
 	attempted, backfill uint32
@@ -24,21 +23,18 @@ const (
 	// activeSamplePages is roughly how many pages a periodic spot check compares with their checksums, to
 	// detect writes that bypass SQLite. The check runs at most once per Config.Poll.
 	activeSamplePages = 8
-	// samplePages is roughly how many pages are verified against their checksums in Resume and when the
-	// database becomes idle.
+	// samplePages is roughly how many pages are checked for damage when capturing resumes or the database
+	// becomes idle.
 	samplePages = 256
 	// writeSettleTime is how long the file must stay unchanged before an external write, such as cp, is
 	// considered finished.
 	writeSettleTime = 50 * time.Millisecond
 )
 
-// verifyFileLocked returns a [*Rewritten] if it finds that the database file was changed outside SQLite. It
-// runs before new commits are read from the WAL. If cp overwrites the file, a running application reads a
-// mixture of two databases, and its commits must not be shipped.
+// verifyFileLocked returns a [*Rewritten] error if it finds that the database file was changed outside SQLite.
+// It must run before new commits are shipped, because such a change can corrupt them.
 //
-// It starts with two cheap checks. One looks for an unexplained change of the file's timestamp, but a
-// checkpoint at about the same time can hide that change. The other verifies the pages that new commits modify.
-// Only a sign of an external write leads to a comparison of all pages.
+// It reads the whole file only if cheaper checks raise a suspicion.
 func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if c.tainted != nil {
 		return c.tainted
@@ -63,14 +59,13 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 	return err
 }
 
-// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It compares
-// the file's change time and size with their previous values, and reports each change only once.
+// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It mainly
+// watches the file's change time and size.
 //
-// A checkpoint also changes those values, and can hide such a write. Whenever checkpoints are allowed to run,
-// the function therefore also verifies a few page checksums, at most once per Config.Poll.
+// A checkpoint can mask such a write, so it also spot-checks a few pages from time to time.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	// mayRestart means that the Capture holds WAL read lock 0, which blocks checkpoints. Any change to the
-	// database file is then a write that bypassed SQLite.
+	// In this state our read lock blocks all checkpoints, so any change to the database file must have bypassed
+	// SQLite.
 	if c.hold.mayRestart() {
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
@@ -84,9 +79,8 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 	if err != nil {
 		return false, err
 	}
-	// currentFileState leaves the database file's change time and size zero while a checkpoint runs. If that
-	// checkpoint has copied nothing yet, carry over the previous values. The next check for writes that
-	// bypassed SQLite needs them as its baseline.
+	// A checkpoint has started, but has not touched the database file yet. Keep the file's last known change
+	// time and size for the next comparison.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}

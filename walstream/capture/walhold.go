@@ -10,41 +10,35 @@ import (
 // noLock stands for the absence of a read lock.
 const noLock = -1
 
-// walHold holds one of SQLite's WAL read locks, without a read transaction, so that uncaptured frames stay in
-// the WAL. It acquires each lock before releasing the previous one, so the WAL is never unprotected. It is
-// guarded by Capture.sem.
+// walHold holds one of SQLite's WAL read locks, so that frames are not overwritten before they are captured. It
+// never releases one lock before it has the next. It is guarded by Capture.sem.
 //
-// The effect depends on which lock is held:
-//   - Locks 1 to 4 keep the WAL from restarting. Each has a read mark, the frame at which checkpoints must
-//     stop. walHold prefers a lock whose mark is unused, so that every frame can be checkpointed.
-//   - Lock 0 prevents checkpoints, and lets the WAL restart once.
+// The effect depends on the lock:
+//   - Locks 1 to 4 prevent a WAL restart.
+//   - Lock 0 allows a restart, but prevents checkpoints. The frames written afterwards are safe, because a
+//     second restart would need a checkpoint.
 type walHold struct {
 	db   *sqlitedb.DB
 	held int // index of the read lock, or noLock
-	// markInUse is true if the held read lock limits checkpoints. They must then stop at the WAL frame that
-	// SQLite has recorded for that lock, called its read mark.
+	// markInUse is true if our WAL read lock has a read mark set. Checkpoints cannot copy frames beyond that
+	// mark.
 	markInUse bool
 
-	// The file field is the baseline for detecting writes that bypass SQLite. It holds the database file's
-	// change time and size from when WAL read lock 0 was acquired. That lock blocks checkpoints, so any later
-	// change is such a write. The baseline is renewed after each detected write.
+	// file is the database file's change time and size, as last observed while checkpoints were blocked. If
+	// they change before checkpoints are unblocked, a program has bypassed SQLite.
 	file sqlitedb.Stamp
 }
 
 func newWALHold(db *sqlitedb.DB) *walHold { return &walHold{db: db, held: noLock} }
 
-// mayRestart reports whether SQLite is allowed to restart the WAL, which is the case while h holds WAL read
-// lock 0.
-//
-// The lock allows only one restart. Another restart would need a checkpoint of the new frames, and lock 0
-// blocks checkpoints.
+// mayRestart reports whether h holds WAL read lock 0. That lock lets SQLite restart the WAL, but blocks
+// checkpoints.
 func (h *walHold) mayRestart() bool { return h.held == 0 }
 
-// isBest reports whether h already holds the right WAL read lock. The caller passes true if the WAL is fully
+// isBest reports whether h can keep its current WAL read lock. The argument says whether the WAL is fully
 // checkpointed.
 //
-// A fully checkpointed WAL calls for lock 0, which lets the WAL restart. Otherwise the right lock is one that
-// lets a checkpoint copy every frame.
+// If it is, the lock should allow a WAL restart. Otherwise it should allow a complete checkpoint.
 func (h *walHold) isBest(copied bool) bool {
 	return h.held != noLock && !h.markInUse && h.mayRestart() == copied
 }
@@ -59,12 +53,9 @@ func (h *walHold) preventRestart() (bool, error) {
 	next, err := h.tryLock(func(i int) bool { _, used := h.db.Index().ReadMark(i); return !used })
 	bound := false
 	if next == noLock && err == nil && h.held <= 0 {
-		// Every available read lock has a read mark: a WAL frame at which checkpoints must stop while the lock
-		// is held. Accept that limit for now, and take the highest-numbered lock.
-		//
-		// The number matters because a checkpoint visits the locks in ascending order, and clears the stale
-		// marks of those that are free. It can thus clear a lower lock's mark before it reaches our lock and
-		// waits. The next call switches to that lower lock, and the checkpoint continues.
+		// Every available read lock would limit checkpoints, so take the highest-numbered one for now. A
+		// checkpoint resets the free lower locks before it waits for ours. That gives us a lock to move to,
+		// which unblocks the checkpoint.
 		next, err = h.tryLock(func(int) bool { return true })
 		bound = true
 	}
@@ -100,11 +91,11 @@ func (h *walHold) tryLock(wanted func(int) bool) (int, error) {
 	return noLock, nil
 }
 
-// allowRestart switches to SQLite's WAL read lock 0 and reports whether it holds that lock. Lock 0 lets the WAL
-// restart but prevents further checkpoints, so new frames stay in the WAL until they are captured.
+// allowRestart trades the current read lock for WAL read lock 0, which lets the WAL restart. It reports whether
+// it succeeded.
 //
-// The argument is the wal-index header of the last captured commit. The switch fails if the WAL has changed
-// since that commit, if the WAL is not fully checkpointed, or if the lock is busy.
+// The argument is the wal-index header of the last captured commit. The switch requires a fully checkpointed
+// WAL that still ends at that commit.
 func (h *walHold) allowRestart(at sqlitefile.IndexHeader) (bool, error) {
 	if h.mayRestart() {
 		return true, nil

@@ -13,12 +13,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/capture"
 )
 
-// A Capture detects that cp has overwritten the database file with an older copy, even though page 1 is
-// unchanged. A mere chmod of the file causes no error.
+// TestOlderCopyPutBack overwrites the database file with an older copy, and then commits. The overwrite must be
+// detected, and the commit must not be shipped.
 //
-// The test makes one commit after the cp. Flush must fail and must not ship that commit. The test then tells
-// the Capture to ignore the overwritten pages. Flush must now ship the commit, unless the commit modified one
-// of those pages.
+// If the caller then chooses to tolerate the damage, the commit is shipped, unless it changed a damaged page.
 func TestOlderCopyPutBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -27,8 +25,7 @@ func TestOlderCopyPutBack(t *testing.T) {
 	for _, file := range []struct {
 		pages  int // number of pages that differ between the database and its older copy
 		commit string
-		// The test overwrites the database file with a backup and then commits. built is true if that commit
-		// modifies a page that the backup has reverted.
+		// built is true if the test's commit changes a page that was overwritten by the older copy.
 		built bool
 	}{{1, other, false}, {3, other, false}, {1, "update t set v=v||'!'", true}} {
 		w := newFixture(t, newDatabase(t))
@@ -79,8 +76,7 @@ func TestOlderCopyPutBack(t *testing.T) {
 	}
 }
 
-// Run detects that the database file was overwritten while the WAL has frames that are not checkpointed. This
-// also works if one of those frames holds page 1.
+// Overwriting the database file is detected even while the WAL holds commits that are not checkpointed.
 func TestWrittenOverInUse(t *testing.T) {
 	other := newDatabase(t)
 	shell(t, other, "create table other(a)", "insert into t(v) values('other')", "pragma wal_checkpoint(truncate)")
@@ -107,9 +103,8 @@ func TestWrittenOverInUse(t *testing.T) {
 	}
 }
 
-// A Capture stops shipping commits after cp overwrites the database file with an older copy, even if the WAL is
-// not fully checkpointed. The test commits once after the cp, and every attempt to ship that commit must fail.
-// The error's Built field must be true exactly if the commit modified a page that cp had reverted.
+// After cp overwrites the database file with an older copy, every attempt to ship a new commit must fail. The
+// error must say whether that commit changed an overwritten page.
 func TestOlderPageIsBuiltOn(t *testing.T) {
 	for _, commit := range []string{"insert into log values(3)", "insert into t(v) values('later')"} {
 		w := newFixture(t, newDatabase(t))

@@ -66,7 +66,8 @@ func writeTemp(path string, data []byte, perm fs.FileMode) (name string, err err
 		return "", err
 	}
 	for _, e := range entries {
-		// The random part has only digits. Anything else belongs to a file with a longer name, such as base.json.
+		// Match only names of the form .BASE.DIGITS.tmp, so that the temporary files of other paths are left
+		// alone.
 		rest, ok := strings.CutPrefix(e.Name(), "."+base+".")
 		if !ok || strings.TrimLeft(rest, "0123456789") != ".tmp" {
 			continue

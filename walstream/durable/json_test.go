@@ -8,7 +8,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// A file without a version is not blamed on a newer lsnode.
+// If a file has no version field, the error must not advise upgrading lsnode.
 func TestReadJSONWithoutVersion(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.json")
 	if err := durable.WriteJSON(path, struct{}{}, 0o600); err != nil {

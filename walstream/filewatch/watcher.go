@@ -15,18 +15,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/nudge"
 )
 
-// A file is watched with one of two inotify masks: armedMask reports writes, and mutedMask does not.
+// A file is watched with one of two inotify masks: armedMask reports writes, and mutedMask does not. Both
+// report events that may mean that the file was deleted, renamed or replaced.
 //
-// Each reported write slows down the writing application, and the user of the watch needs only one notification
-// until it asks for another. The first write sends that notification and leaves the mask alone. If a second
-// write arrives before the user asks again, the watch switches to mutedMask. An isolated write thus avoids a
-// change of mask, which takes about as long as reading a commit from the WAL.
+// Reported writes slow down the application, so a watch is muted during a burst of writes. A single write does
+// not mute it, because changing the mask takes time too.
 //
-// IN_ONESHOT would have a similar effect, but the kernel then tears down the watch inside the application's
-// write and wakes kernel threads to free it, every time.
-//
-// Both masks include IN_ATTRIB and IN_MOVE_SELF, which report that a file may have been unlinked, renamed or
-// replaced.
+// IN_ONESHOT is no substitute: the kernel would tear down the watch inside the application's write call, every
+// time.
 const (
 	mutedMask = unix.IN_ATTRIB | unix.IN_MOVE_SELF
 	armedMask = mutedMask | unix.IN_MODIFY

@@ -45,9 +45,8 @@ func countWriteWatches(t *testing.T, w *Watcher) (n int) {
 	return n
 }
 
-// Arm requests a notification for the next write to a file, and further writes send none. Since nobody needs
-// their events, the Watcher unsubscribes from the file's inotify write events when they arrive. A rename of the
-// file still sends a notification.
+// An armed watch sends one notification, however many writes follow. Further writes make it unsubscribe from
+// inotify's write events. Renaming the file still sends a notification.
 func TestWatcherToldOnce(t *testing.T) {
 	w, err := NewWatcher()
 	if err != nil {
@@ -133,7 +132,7 @@ func TestWatcherToldOnce(t *testing.T) {
 	}
 }
 
-// A retry that races with Close does not open a descriptor, which nothing would close.
+// A closed Watcher must not open an inotify descriptor, because the descriptor would leak.
 func TestOpenAfterClose(t *testing.T) {
 	w := &Watcher{fd: -1, done: make(chan struct{})}
 	if err := w.Close(); err != nil {

@@ -7,23 +7,23 @@
 //	                                                   ▼
 //	file:  slot 0 │ slot 1 │ entry of page 1, 2, 3 …   (slots: position, size, CRC)
 //
-// The file starts with two headers, called slots. A flush writes the changed entries, syncs, overwrites the
-// older slot, and syncs again. The newest valid slot therefore always names a position for which all entries
-// reached the disk.
+// The file starts with two headers, called slots. Each slot records a position, which identifies a transaction.
+// A flush first writes and syncs the changed checksums, and only then overwrites and syncs the older slot. The
+// file therefore has all changes up to the position in the newest valid slot.
 //
-// After a crash, some entries may be newer than that position. The caller corrects this by replaying the
-// transaction log from the position, which sets those entries again. Two rules follow:
+// After a crash, the file may also have some later changes. The caller corrects this by replaying the
+// transaction log from the recorded position. Two rules follow:
 //
-//   - Flush only positions that are durable in the log.
+//   - Flush a transaction's checksums only after the transaction is durable in the log.
 //   - Flush immediately after the database gets content from outside the log, such as a full copy from another
 //     node. The log does not contain those pages, so a replay cannot restore their checksums.
 //
 // To verify that the table and the log agree, compare [Table.Checksum] with the log's last checksum. If they
 // differ, discard the table and scan the database.
 //
-// The checksum of a database, as the LTX file format defines it, is the XOR of its page checksums. Because CRCs
-// are linear, the same change at the same offset in two pages cancels out. The database checksum therefore only
-// guards against accidents. To compare two databases, package pull hashes the individual entries with SHA-256.
+// The checksum of a database is the XOR of its page checksums, as in the LTX file format. It only guards
+// against accidents, because identical changes to two pages cancel out. To compare two databases, package pull
+// uses SHA-256 hashes of the page checksums instead.
 //
 // This package does not read databases, and a table is not shared between processes.
 package pagesum

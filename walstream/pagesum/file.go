@@ -146,9 +146,8 @@ func readSlots(f *os.File) (slot, error) {
 		}
 	}
 	if newest.sequence == 0 && blank < 2 {
-		// Neither of the file's two headers is valid. This is harmless if a crash interrupted the very first
-		// flush, which writes header 1. Header 1 is then corrupt, header 0 is still blank, and the file counts
-		// as empty. Any other combination is an error.
+		// Neither header is valid. A crash during the very first flush leaves header 0 blank and header 1 torn;
+		// treat that file as empty. Anything else is an error.
 		if blank == 1 && errors.Is(errs[1], ErrCorrupt) {
 			return slot{}, nil
 		}

@@ -19,12 +19,11 @@ func (t *Table) Flush(pos walstream.Position) error {
 	return t.flush(func() walstream.Position { return pos }, nil)
 }
 
-// FlushCurrent writes the page checksums durably to their file, together with the position of the last
-// committed update. Unlike [Table.Flush], it is safe while other goroutines commit updates. It does nothing if
-// there is no file or the file is up to date.
+// FlushCurrent saves the latest page checksums and their position to disk. Unlike [Table.Flush], it is safe
+// during concurrent updates.
 //
-// The optional callback receives that position before anything is written. It must block until the position is
-// durable in the transaction log. If it returns an error, nothing is written.
+// The saved checksums must not get ahead of the transaction log. The optional callback therefore runs first,
+// and must wait until the log is durable up to the given position. If it fails, nothing is written.
 func (t *Table) FlushCurrent(synced func(walstream.Position) error) error {
 	return t.flush(func() walstream.Position { return t.mu.current }, synced)
 }

@@ -7,16 +7,18 @@ import (
 
 var isoTable = crc64.MakeTable(crc64.ISO)
 
-// ISO updates a CRC-64/ISO checksum with data. It returns the same result as hash/crc64 with the ISO table,
-// but is several times faster.
+// ISO updates a CRC-64/ISO checksum with data. It returns the same result as hash/crc64 with the ISO table, but
+// is several times faster.
 //
-// The CRC is the remainder of the data, read as a polynomial over GF(2), divided by P = x⁶⁴+x⁴+x³+x+1. P
-// has so few terms that no table is needed. Squaring only doubles the exponents, so
+// The CRC is the remainder of the data, read as a polynomial over GF(2), divided by P = x⁶⁴+x⁴+x³+x+1. Modulo
+// P, x⁶⁴ thus equals x⁴+x³+x+1. Squaring a polynomial over GF(2) just doubles each exponent, so squaring both
+// sides repeatedly gives
 //
-//	x^(64·d) = x^(4d)+x^(3d)+x^d+1 (mod P) for d = 1, 2, 4, 8 …
+//	x^(64·d) = x^(4d)+x^(3d)+x^d+1  (mod P)  for d = 1, 2, 4, 8 …
 //
-// With d = 64, every exponent is a whole number of 64-bit words. A word can therefore be eliminated by
-// XORing it, without any shift, into the words 60, 61, 63 and 64 positions after it.
+// With d = 64, the exponents are whole numbers of 64-bit words: 64 words on the left, and 4, 3, 1 and 0 on the
+// right. The differences are 60, 61, 63 and 64. A word of data can therefore be eliminated by XORing it into
+// the four words that follow it at those distances.
 func ISO(crc uint64, data []byte) uint64 {
 	if len(data) < 2*foldBytes {
 		return crc64.Update(crc, isoTable, data)
@@ -37,15 +39,10 @@ const (
 	foldBytes = 8 * foldWords
 )
 
-// fold advances a CRC-64/ISO computation by one block of 64 words. s holds the running state, and b is the next
-// block of input. fold updates s and leaves b unchanged.
-//
-// Think of s and b as one sequence of 128 words. With this polynomial, a word can be dropped without changing
-// the CRC if it is first XORed into the words 60, 61, 63 and 64 places later. fold drops all words of s in this
-// way, and the 64 remaining words become the new s. [ISO] has the derivation.
+// fold mixes the next 64 words of input, b, into the running CRC state s. [ISO] explains the method.
 func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
-	// Each word i is XORed into words i+60, i+61, i+63 and i+64. First handle the destinations below 64, which
-	// are in the current block s rather than in the next block.
+	// The CRC algorithm XORs word i into words i+60, i+61, i+63 and i+64. Start with the targets that lie
+	// within s itself.
 	s[60] ^= s[0]
 	s[61] ^= s[0] ^ s[1]
 	s[62] ^= s[1] ^ s[2]
@@ -66,12 +63,10 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 	s[63] = binary.LittleEndian.Uint64(b[504:]) ^ a3
 }
 
-// remainder reduces the last block of 64 words to the 64-bit CRC. Modulo the CRC polynomial, x^(64·d) equals
-// x^(4d)+x^(3d)+x^d+1. Applying this identity with d = 8, then 2, then 1 shrinks the block to 8 words, then 2,
-// then 1.
+// remainder reduces the final 64 words of state to the 64-bit CRC. It shrinks them to 8 words, then 2, then 1,
+// by the method that [ISO] explains.
 //
-// A word's lowest bit is its highest power of x. Multiplication therefore shifts right, and the bits shifted
-// out belong to the preceding word.
+// The bit order is reversed, so multiplying by x is a right shift.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]

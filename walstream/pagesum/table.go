@@ -16,8 +16,10 @@ const MaxPages = 0xfffffffe
 // makes it unusable.
 var ErrPageSize = errors.New("table has a different page size")
 
-// Table holds the checksums of all pages of one database. It is safe for concurrent use. However, if
-// several [Update] values are pending at the same time, only one of them may be committed.
+// Table holds the checksums of all pages of one database. It is safe for concurrent use.
+//
+// Changes are prepared with [Table.Begin] and then committed. Committing one change invalidates any others that
+// are still being prepared.
 type Table struct {
 	pageSize uint32
 	flushing sync.Mutex // serializes flushes; acquired before mu
@@ -193,7 +195,7 @@ func (t *Table) resizeLocked(pageCount uint32) {
 	} else {
 		old := len(t.mu.sums)
 		t.mu.sums = append(t.mu.sums, make([]walstream.Checksum, n-old)...)
-		// Mark the added blocks of checksums as dirty. The file may still hold stale checksums there from when
+		// Make the next flush write the added entries. The checksum file may still hold stale values from when
 		// the database was larger.
 		for b := uint32(old) / blockEntries; t.file != nil && b <= uint32(n-1)/blockEntries; b++ {
 			t.mu.dirty[b] = struct{}{}

@@ -133,9 +133,8 @@ func TestTableCrashes(t *testing.T) {
 	}
 }
 
-// torn simulates a crash during a flush of the page checksum file, given the file's content before and after
-// the flush. The result has a random subset of the new checksum blocks. As in a real flush, the header can be
-// new only if all blocks were written.
+// torn returns what a checksum file might contain if a flush crashed midway. The arguments are the file's
+// content before and after a complete flush.
 func torn(rnd *rand.Rand, before, after []byte) []byte {
 	const block = 4096
 	b := append([]byte(nil), before...)

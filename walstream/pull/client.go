@@ -149,14 +149,13 @@ func (c *Client) connect(ctx context.Context, t frameType, payload []byte) (*lin
 	return l, nil
 }
 
-// closeOnCancel runs a callback that uses the connection l. If ctx is done in the meantime, it closes the
-// connection to interrupt the callback. The callback's error is then replaced by ctx's cause. The exception is
-// errStopped, which is returned unchanged.
+// closeOnCancel runs a callback that uses a connection. If ctx ends first, closeOnCancel interrupts the
+// callback by closing the connection, and reports ctx's cause in place of the resulting error.
 func closeOnCancel(ctx context.Context, l *link, do func(*link) error) error {
 	defer context.AfterFunc(ctx, func() { l.conn.Close() })()
 	err := do(l)
-	// Preserve errStopped, which means that the caller has left its range loop over Client.Since. That iterator
-	// would pass any other error to the finished loop, which would cause a panic.
+	// Never replace errStopped. It tells [Client.Since] that its caller has left the range loop, so yielding an
+	// error would panic.
 	if ctx.Err() != nil && err != nil && err != errStopped {
 		return context.Cause(ctx)
 	}

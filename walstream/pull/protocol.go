@@ -208,9 +208,8 @@ func decodeSince(b []byte) (*sinceRequest, error) {
 // repairRequest requests the pages that differ from the client's.
 type repairRequest struct {
 	database string
-	// The server sends pages from a database snapshot that it keeps open for a limited time. The expired field
-	// counts how often that time has run out during this transfer. The server doubles the time for each expiry,
-	// up to a maximum.
+	// expired is the number of earlier attempts at this transfer that exceeded the server's time limit. The
+	// server doubles its limit for each, up to a maximum.
 	expired uint8
 }
 

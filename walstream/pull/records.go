@@ -19,9 +19,8 @@ type RecordBuffer struct {
 	spare [][]byte
 }
 
-// While empties the buffer and returns an iterator that passes the given records through unchanged. The
-// iterator also stores a copy of each record in the buffer. It sets k.All to false if a record does not fit or
-// cannot be read.
+// While returns an iterator that yields the given records and also copies them into the buffer, as far as they
+// fit. The buffer's previous content is discarded.
 func (k *RecordBuffer) While(records iter.Seq2[[]byte, error]) iter.Seq2[[]byte, error] {
 	k.spare, k.records, k.All = append(k.spare, k.records...), k.records[:0], true
 	return func(yield func([]byte, error) bool) {

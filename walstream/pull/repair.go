@@ -164,9 +164,8 @@ func (a *repairReceiver) begin() error {
 	return nil
 }
 
-// window compares one section of the local replica with the serving node's database, and receives the pages
-// that differ. A database is divided into numbered ranges of consecutive pages. The arguments give the
-// section's first range and its number of ranges.
+// window compares n consecutive ranges of pages with the server's database, and receives the pages that differ.
+// Ranges have a fixed size and are identified by number.
 func (a *repairReceiver) window(first uint32, n int) error {
 	b := binary.BigEndian.AppendUint32(nil, first)
 	b = binary.BigEndian.AppendUint16(b, uint16(n))

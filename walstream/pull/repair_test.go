@@ -121,8 +121,7 @@ func TestSeedingSurvivesInterruptions(t *testing.T) {
 	// connections.
 	m := &wiretest.Meter{Limit: func() int64 { return 1 + r.Int64N(200<<10) }}
 	port, _ := serve(t, ServerConfig{Snapshot: db.snapshot})
-	// These two variables simulate a crash of the client process. The client may open connsLeft more
-	// connections. The dial after that calls die, which cancels the transfer.
+	// Simulate a client crash: cancel the transfer once the client has used up a given number of connections.
 	var die context.CancelFunc
 	connsLeft := 0
 	dial := func(ctx context.Context) (net.Conn, error) {

@@ -48,9 +48,7 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 // repairReadBytes is the maximum size of one read of consecutive pages.
 const repairReadBytes = 256 << 10
 
-// maxDoublings limits how long a server holds a snapshot for a repair. The time starts at
-// [ServerConfig.SnapshotAge] and doubles whenever a snapshot expires during that repair, at most maxDoublings
-// times.
+// maxDoublings limits how often the server doubles its time limit for a page transfer that keeps timing out.
 const maxDoublings = 8
 
 // repairSender is the server side of a repair. It sends a client the pages of one snapshot that differ from
@@ -85,12 +83,10 @@ func (d *repairSender) run(ctx context.Context, db string) error {
 	return d.l.sendNow(frameEnd, walstream.AppendPosition(nil, d.snap.Position))
 }
 
-// window compares one section of the server's database with the client's replica, and sends the pages that
-// differ. A database is divided into numbered ranges of consecutive pages. The arguments give the section's
-// first range and its number of ranges.
+// window compares n consecutive ranges of pages with the client's replica, and sends the pages that differ.
 //
-// The client starts by sending one hash per range. It sends individual page checksums only for the ranges whose
-// hashes do not match.
+// To save bandwidth, the client sends one hash per range. It sends page checksums only for the ranges that do
+// not match.
 func (d *repairSender) window(ctx context.Context, first uint32, n int) error {
 	differ, err := d.compare(first, n)
 	if err != nil {

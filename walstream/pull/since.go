@@ -17,8 +17,8 @@ type Since struct {
 	// Until is the position to stop at, compared by epoch and TXID. A logged transaction can span several
 	// TXIDs; if Until lies within such a transaction, the whole transaction is included. Zero means no limit.
 	Until walstream.Position
-	// Follow keeps the request open and streams transactions as the node appends them, until Until is reached
-	// or indefinitely if Until is zero. By default only the transactions already in the log are sent.
+	// Follow keeps the request open to stream new transactions as they are logged. Otherwise only existing
+	// transactions are sent.
 	Follow bool
 }
 
@@ -27,10 +27,8 @@ type Since struct {
 type Pulled struct {
 	// Txn is the transaction.
 	//
-	// A large transaction spans several log records, and is streamed from the connection as the caller reads
-	// it. The caller can read it only once, through either Txn.Pages or [Pulled.Records]. Its final database
-	// checksum, in Txn.Post, is set only after it has been read to the end. A nil Record field identifies such
-	// a transaction.
+	// If [Pulled.Record] is nil, the transaction is large and is streamed from the connection. It can then be
+	// read only once, and its final checksum is not set until it has been read to the end.
 	Txn *walstream.Txn
 	// Record is the encoded transaction, as stored in the log, if it consists of a single record.
 	Record []byte

@@ -208,9 +208,10 @@ func (s *Spool) load() error {
 	}
 }
 
-// loadBlock verifies a range of pages that an earlier run left on disk, and marks the intact pages as present.
-// sums holds the expected 8-byte checksums, starting with that of page number first+1. The page argument is a
-// scratch buffer.
+// loadBlock checks pages that an interrupted transfer left on disk, and marks the intact ones as received.
+//
+// sums holds 8-byte checksums of consecutive pages, beginning at the given zero-based page index. The last
+// argument is a scratch buffer.
 func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	for i := 0; i < len(sums); i += 8 {
 		sum := walstream.Checksum(binary.BigEndian.Uint64(sums[i:]))
@@ -229,8 +230,8 @@ func (s *Spool) loadBlock(first uint64, sums, page []byte) error {
 	return nil
 }
 
-// put buffers a page, so that consecutive pages are written together. The page is not part of the spool
-// until flush has written it.
+// put buffers a page, so that consecutive pages are written together. The page counts as received only once it
+// has been written.
 func (s *Spool) put(no uint32, data []byte) error {
 	if len(s.run) > 0 && (no != s.first+uint32(len(s.runSums)) || len(s.run)+len(data) > spoolRun) {
 		if err := s.flush(); err != nil {
@@ -245,8 +246,8 @@ func (s *Spool) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush writes the buffered pages to disk. A failed write may have damaged older stored versions of those
-// pages. After an error, the Spool therefore treats the pages as never received.
+// flush writes the buffered pages to disk. If it fails, those pages count as never received, because a partial
+// write may have destroyed their earlier copies too.
 func (s *Spool) flush() error {
 	if len(s.run) == 0 {
 		return nil
@@ -351,8 +352,8 @@ type overlay struct {
 // PageCount returns the size of the server's database in pages.
 func (o overlay) PageCount() uint32 { return o.count }
 
-// Entries copies the checksums of consecutive pages into sums, starting at the given page number, and returns
-// the number copied. The checksum of a page received from the server replaces that of the local replica's page.
+// Entries fills sums with the checksums of consecutive pages, starting at the given page, and returns their
+// number. Downloaded pages take precedence over the local replica's pages.
 func (o overlay) Entries(first uint32, sums []walstream.Checksum) int {
 	if first == 0 || first > o.count {
 		return 0

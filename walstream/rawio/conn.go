@@ -44,9 +44,9 @@ type transfer struct {
 	errno syscall.Errno
 }
 
-// Wrap returns a connection that reads and writes small buffers with raw system calls, which bypass the Go
-// scheduler. Besides the methods of [net.Conn], the wrapped connection has CloseWrite and SyscallConn. If c
-// lacks those two methods, Wrap returns c unchanged. Otherwise c must be a TCP or Unix stream socket.
+// Wrap returns a connection that makes small reads and writes cheaper by bypassing the Go scheduler.
+//
+// If c is not a socket, Wrap returns it unchanged. A socket must be a TCP or Unix stream socket.
 func Wrap(c net.Conn) net.Conn {
 	s, ok := c.(socket)
 	if !ok {

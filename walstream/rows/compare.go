@@ -49,8 +49,7 @@ func (c *comparison) diffTrees(before, after uint32) error {
 			return err
 		}
 	}
-	// left holds how many more interior pages may be read from the old and from the new tree. The limit stops
-	// cycles in a corrupt database.
+	// Limit the number of pages read from each tree, so that a cycle in a corrupt database cannot loop forever.
 	left := [2]int64{int64(c.before.count), int64(c.after.count)}
 	for h := max(ho, hn); ; h-- {
 		level := c.canPrune && h <= min(ho, hn)
@@ -145,13 +144,11 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand takes one level of a b-tree and returns the level below. It replaces each interior page with its
-// children and, in a WITHOUT ROWID table, its cells. It also queues updates to the cached parent of each page.
-// isNew is true for the new version of the tree.
+// expand takes one level of a b-tree and returns the level below. isNew is true for the new version of the
+// tree.
 //
-// The slice of flags marks the pages that the old and the new tree share. If a shared page is itself unchanged,
-// the trees can differ only at changed pages below it. expand then keeps only the children and cells that lead
-// to those pages.
+// The boolean slice marks page numbers that occur in both the old and the new tree. If such a page was not
+// written, expand keeps only those of its children and cells that lead to written pages.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

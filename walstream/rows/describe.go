@@ -36,16 +36,14 @@ func describeTable(name, sql string, root uint32, text encoding) (*Table, error)
 	return t, nil
 }
 
-// scratch is a private in-memory database that is used to parse CREATE TABLE statements. It has one table with
-// one row, whose record has a single field.
+// scratch is a private in-memory database in which SQLite parses CREATE TABLE statements for us.
 //
-// A statement from a database file is untrusted, so it is never executed. Instead it is written into
-// sqlite_schema as the definition of the scratch table. SQLite then loads it as it loads the schema of any
-// file.
+// The statements are untrusted, so they are never executed. They are written into sqlite_schema instead, and
+// SQLite loads them like any stored schema.
 //
-// When SQLite loads a schema, it ignores any statement after the first and rejects CREATE TABLE AS SELECT. It
-// evaluates no CHECK constraint or generated column. It also accepts collations and functions that only the
-// application has.
+// Loading is safe: it ignores extra statements, rejects CREATE TABLE AS SELECT, and evaluates no CHECK
+// constraints or generated columns. It also tolerates collations and functions that only the application
+// defines.
 type scratch struct{ conn *sqlite3.SQLiteConn }
 
 func openScratch(text encoding) (scratch, error) {
@@ -205,12 +203,11 @@ func (db scratch) readIndexLayout(t *Table, stored map[int64]int) error {
 var typeOfAffinity = map[byte]string{affBlob: "BLOB", affText: "TEXT", affNumeric: "NUMERIC",
 	affInteger: "INTEGER", affReal: "REAL"}
 
-// readDefaults sets each column's Default to the value that the column has in rows written before it was added.
-// To find that value, it recreates the situation in db, a private database with one table and one row. It adds
-// a column with the same affinity and default to that table, and reads the column from the row.
+// readDefaults finds the value that each column has in rows older than the column, and stores it as the
+// column's Default. It asks SQLite, by adding a similar column to a one-row table.
 //
-// The result can differ from the value that an INSERT stores. For an old row, SQLite evaluates only literals,
-// signs and casts. It calls no functions, and reads any other expression as NULL.
+// The value can differ from what an INSERT stores, because SQLite evaluates only literals, signs and casts for
+// old rows.
 func (db scratch) readDefaults(t *Table, defaults []string) error {
 	for i, expression := range defaults {
 		if expression == "" {

@@ -13,8 +13,10 @@ import (
 	"testing"
 )
 
-// TestDefaults checks that a row written before a column was added gets the same default that SQLite reads.
-// The fallback parser, parseTable, must give the same value or mark the default as unknown.
+// TestDefaults checks that a column added to existing rows is decoded with the default value that SQLite
+// reports.
+//
+// The pure Go parser, parseTable, must find the same default or mark it as unknown.
 func TestDefaults(t *testing.T) {
 	defaults := []string{
 		"NULL", "0", "5", "-5", "+5", "007", "1_000", "2147483648", "-2147483648", "9223372036854775807",

@@ -398,8 +398,8 @@ func (w *fixture) reserve(bytes int) {
 	}
 }
 
-// step passes the commits since the previous call to the tracker, and checks that the tables rebuilt from
-// its events match the database. extra lists additional pages to report as written.
+// step feeds all new commits to the Tracker. It checks that replaying the resulting events reproduces the
+// database's tables. extra lists additional pages to report as written.
 func (w *fixture) step(extra ...uint32) (events []Event, err error) {
 	var now image
 	var changed []uint32

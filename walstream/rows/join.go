@@ -62,12 +62,10 @@ func newCursor(s *dbState, t *Table, items []item) *cursor {
 	return c
 }
 
-// join compares the rows in olds and news, the parts of the old and the new b-tree that may differ, and emits
-// the changes. For a rowid table it is a merge join on the rowid; joinByKey handles WITHOUT ROWID tables.
+// join compares the rows in the changed parts of a table's old and new b-tree, and emits the differences.
 //
-// VACUUM may renumber the rows of a table without a primary key, which a merge join would report as changes
-// to all of them. join emits a single Renumbered event instead if all of the table's leaves were written and
-// the only change is that the rowids are now 1, 2, 3 and so on.
+// VACUUM may renumber the rows of a table without a primary key. If join recognizes this case, it emits one
+// Renumbered event instead of a change for every row.
 func (c *comparison) join(olds, news []item) error {
 	was := c.oldTable
 	if was == nil {
@@ -143,14 +141,12 @@ func (c *comparison) allWritten(leaves []item) bool {
 	return len(leaves) > 0 && !slices.ContainsFunc(leaves, func(i item) bool { return !c.written.has(i.page) })
 }
 
-// setOwner notes that an overflow page is now referenced by the given owner page. The change is queued, and is
-// applied later to the cache that maps each page to its parent.
+// setOwner queues an update to the cache of page parents: it gives an overflow page a new parent.
 func (c *comparison) setOwner(no, owner uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, owner})
 }
 
-// clearOwner forgets which page references the given overflow page. The change is queued, and is applied later
-// to the cache that maps each page to its parent.
+// clearOwner queues the removal of an overflow page from the cache of page parents.
 func (c *comparison) clearOwner(no, _ uint32) {
 	c.ownerUpdates = append(c.ownerUpdates, ownership{no, 0})
 }
@@ -265,8 +261,8 @@ func (c *comparison) addKeys(m *matcher, rows *cursor, table *Table, isNew bool)
 // ref returns a nonzero reference to the current row: its page number and cell index.
 func (c *cursor) ref() uint64 { return uint64(c.node.no)<<32 | uint64(c.next-1) }
 
-// cellAt returns the cell for a reference that [cursor.ref] returned, or nil for the reference 0. The
-// cursor cannot continue iterating afterwards.
+// cellAt returns the cell at a location saved earlier with [cursor.ref], or nil for 0. It moves the cursor, so
+// iteration cannot continue afterwards.
 func (c *cursor) cellAt(ref uint64) (_ *cell, err error) {
 	if ref == 0 {
 		return nil, nil

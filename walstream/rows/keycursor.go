@@ -15,17 +15,16 @@ import (
 // replica. The empty Cursor precedes the first row.
 type Cursor string
 
-// A [Cursor] identifies the row after which a read of a table continues. In a WITHOUT ROWID table, it has one
-// of two forms. Both start with a checksum of the table's sort settings, followed by the byte keyCursor or
-// hashCursor.
+// A [Cursor] marks the row after which a table scan continues. For a WITHOUT ROWID table, it starts with a
+// checksum of the sort order, followed by the byte keyCursor or hashCursor.
 //
-// A key cursor holds the row's key, so a read can seek to it even after the row was deleted. It is used if the
-// key is short and all its text fields use the BINARY collation. This package cannot order text by other
-// collations, because an application can define its own and can redefine NOCASE.
+// A key cursor holds the row's key, so it works even after the row is deleted. The key must be short, and its
+// text must use the BINARY collation. This package cannot compare text under other collations, which
+// applications can redefine.
 //
-// Other rows get a hash cursor. It holds a hash of the row's key and the row's location in the b-tree. A read
-// searches outward from that location for a key with that hash. The row may have been deleted by then, so the
-// cursor can also hold the hash of an earlier row's key as a fallback.
+// A hash cursor is used otherwise. It holds a hash of the key and the row's last known location, where the
+// search for the row begins. It can also name an earlier row, at which the scan resumes if the first choice was
+// deleted.
 const (
 	keyCursor  = 'k'
 	hashCursor = 'h'
@@ -62,8 +61,8 @@ func (s *dbState) orderChecksum(t *Table) []byte {
 	return binary.BigEndian.AppendUint32(nil, sum)
 }
 
-// appendKeyCursor appends a row's key to b, the [Cursor] being built. ok is false if the key is too long or has
-// text with a collation other than BINARY. The caller must then store a hash of the key instead.
+// appendKeyCursor appends a row's key to b, so that a table scan can later seek to it. It fails if the key is
+// too long, or contains text whose collation this package cannot compare.
 func (t *Table) appendKeyCursor(b []byte, key []Value) (_ []byte, ok bool) {
 	b = append(b, keyCursor)
 	start := len(b)
@@ -84,11 +83,10 @@ func appendHashCursor(b []byte, row, earlier keyHash, path []int) []byte {
 	return b
 }
 
-// parseHashCursor decodes the body of a [Cursor] that identifies its row by a hash of the row's key. It returns
-// two hashes and the row's location in the b-tree, as one index per level.
+// parseHashCursor decodes the hashed form of a [Cursor]. The first hash identifies the last row read, and path
+// is that row's location in the b-tree.
 //
-// The first hash identifies the row itself. The second identifies an earlier row, and serves as a fallback if
-// the first row has been deleted.
+// The second hash identifies an earlier row, at which a scan can resume if the last row read was deleted.
 func parseHashCursor(b []byte) (hashes [2]keyHash, path []int, ok bool) {
 	const size = len(keyHash{})
 	if len(b) < 2*size+2 || len(b) > 2*size+2*(maxHeight+1) {

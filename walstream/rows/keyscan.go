@@ -7,13 +7,11 @@ import (
 	"sort"
 )
 
-// ReadByKey reads the rows of a WITHOUT ROWID table in key order, starting after the given cursor. It calls
-// the callback for every row until the callback returns false or an error. The callback also receives the
-// row's cursor, from which a later call can resume, even on a later state of the database.
+// ReadByKey reads the rows of a WITHOUT ROWID table in key order, starting after the given cursor. It stops
+// when the callback returns false or an error.
 //
-// ReadByKey never skips a row that follows the cursor. It repeats earlier rows if it cannot find the exact
-// position: when the cursor is malformed, the table's sort order has changed, or the cursor's row was
-// deleted and had a long key or a collation other than BINARY.
+// Each row comes with a cursor from which a later call can resume, even if the database has changed. Resuming
+// never skips a row, but repeats rows if the cursor's exact place cannot be found.
 func (t *Tracker) ReadByKey(p Pages, table *Table, after Cursor,
 	each func(at Cursor, row []Value) (more bool, err error)) error {
 	if !table.WithoutRowid {
@@ -49,25 +47,21 @@ func (t *Tracker) ReadByKey(p Pages, table *Table, after Cursor,
 type keyScan struct {
 	*dbState
 	table *Table
-	// checksum is computed from the settings that determine the order of the rows, such as collations. Every
-	// cursor starts with it, so that a cursor is not used after those settings change.
+	// checksum identifies the table's sort order. It is embedded in each [Cursor], so that a scan starts over
+	// if the order has changed.
 	checksum []byte
 	// path locates the current row in the b-tree: the child index at each level from the root, then the cell
 	// index.
 	path    []int
 	parents []node // the b-tree pages from the root down to the current row's page
-	// The earlier field is a cache for precedingSeparator, which identifies a row before the current one by a
-	// hash of its key. There is one entry for each b-tree page from the root down to the current row. An entry
-	// is zero until it is needed, and is cleared when the traversal advances within that page.
+	// This slice caches the results of [keyScan.precedingSeparator], one per b-tree level. Zero means not
+	// computed yet.
 	earlier []keyHash
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume returns where in the b-tree a read continues after the given cursor, as one index per level. It
-// returns nil to start at the first row, for example if the cursor is empty or invalid.
-//
-// Some cursors hold only a hash of their row's key, so they cannot locate that row once it is deleted. They
-// name an earlier row as a fallback. If both rows are gone, resume returns nil.
+// resume finds the b-tree position at which an interrupted table scan continues. If the cursor's position
+// cannot be found, resume returns nil and the scan starts over.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {
@@ -115,9 +109,10 @@ func (r *keyScan) seek(key []Value) (path []int, err error) {
 	}
 }
 
-// search finds the row whose key has the given hash. It returns the b-tree position (one index per level) from
-// which to read the following rows, or nil if there is no such row. hint is the position at which the row was
-// last seen. Rows rarely move far, so search tries that page first, and then ever larger subtrees around it.
+// search returns the b-tree position just after the row whose key has the given hash, or nil if there is no
+// such row.
+//
+// Rows rarely move far, so it starts at hint, the row's last known position, and widens the search from there.
 func (r *keyScan) search(hash keyHash, hint []int) (found []int, err error) {
 	for depth := len(hint) - 1; depth >= 0 && hash != (keyHash{}) && found == nil && err == nil; depth-- {
 		err = r.walk(hint[:depth], func(record []byte) (bool, error) {
@@ -194,12 +189,8 @@ func (r *keyScan) cursor(record []byte) (Cursor, error) {
 	return Cursor(appendHashCursor(slices.Clip(r.checksum), hashKey(key), earlier, r.path)), err
 }
 
-// precedingSeparator picks a row that comes before the current row, and returns a hash of its key. The current
-// row's [Cursor] stores this hash as a fallback. If the current row is deleted, reading the table can continue
-// after the earlier row.
-//
-// It picks the nearest earlier row in the interior b-tree pages on the way from the root to the current row. It
-// returns zero if there is none.
+// precedingSeparator returns the key hash of a nearby earlier row, taken from an interior b-tree page, or zero
+// if there is none. A scan can resume after that row if the current row is deleted.
 func (r *keyScan) precedingSeparator() (keyHash, error) {
 	for depth, i := range slices.Backward(r.path) {
 		if i == 0 || r.parents[depth].leaf() {

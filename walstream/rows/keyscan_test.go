@@ -28,18 +28,17 @@ func (w *fixture) readByKey(after Cursor, limit int) (ids []int64, cursors []Cur
 	return ids, cursors
 }
 
-// TestReadByKey checks that reading a WITHOUT ROWID table in chunks misses no row, while other rows are
-// inserted and deleted. Each chunk resumes after the last row of the previous chunk, which a cursor identifies.
+// TestReadByKey reads a WITHOUT ROWID table in chunks while rows are inserted and deleted. No row may be
+// missed.
 //
-// Some cursors hold only a hash of the row's key. If the row behind such a cursor is deleted, the place to
-// resume is lost. Only then does the test allow rows to be read twice.
+// Rows may be read twice only for some kinds of key, and only if a chunk's last row is deleted.
 func TestReadByKey(t *testing.T) {
 	const mixed = "CASE i%5 WHEN 0 THEN i*7919%3001-1500 WHEN 1 THEN i*7919%3001-1500.5 WHEN 2 THEN char(i*7919%3001+65) " +
 		"WHEN 3 THEN CAST(i*7919 AS BLOB) ELSE 9007199254740992+i END"
 	for _, tt := range []struct {
 		columns, key, encoding string
-		// seeks is true if a chunked read can resume at the exact place even after the last row that it read is
-		// deleted. The test then requires that no row is read twice.
+		// This field is true if no row may be read twice, even when the last row of a chunk is deleted before
+		// the next chunk.
 		seeks bool
 	}{
 		{"k, id, PRIMARY KEY(k)", mixed, "UTF-8", true},

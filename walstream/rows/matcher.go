@@ -13,25 +13,22 @@ import (
 // were added; see pairOrder. That order determines the IDs of the published events, so it must be the same
 // with and without temporary files, and must not change between releases.
 type matcher struct {
-	// byKey sorts the old and new versions of rows by key. Each entry holds a 192-bit hash of the key, a
-	// sequence number, and the caller's ID for the row version.
+	// byKey sorts rows by a hash of their key, which brings the old and new version of each row together.
 	byKey sorter
 	added uint64
 }
 
-// newVersion is a bit that is set in the sequence number of a row's new version, so that it sorts after the
-// old version.
+// newVersion is a bit in a row's sort key. It makes the new version of a row sort after the old version.
 const newVersion = 1 << 63
 
 // pairOrder specifies the order of updated and inserted rows. Deleted rows always come first.
 type pairOrder int
 
 const (
-	// newOrder mixes updated and inserted rows. They appear in the order in which the caller added their new
-	// versions to the matcher.
+	// newOrder lists updated and inserted rows together, in the input order of their new versions.
 	newOrder pairOrder = iota
-	// updatesFirst puts updated rows before inserted rows. Updated rows appear in the order in which the caller
-	// added their old versions to the matcher.
+	// updatesFirst lists updated rows before inserted rows. Updated rows keep the input order of their old
+	// versions.
 	updatesFirst
 )
 
@@ -47,14 +44,14 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row, with the IDs of the row's old and new versions. The caller chose these
-// IDs when it added the versions. An ID of 0 means that the version does not exist. Deleted rows come first, in
-// the order in which they were added.
+// pairs calls the callback once per row, with the IDs of the row's old and new versions. An ID is 0 if that
+// version does not exist.
+//
+// Deleted rows come first, in input order. The order argument determines how the remaining rows are sorted.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// This sorter puts the changed rows into output order. Its entries are {group, sequence number, ID of the
-	// old version, ID of the new version}. Deleted rows are in group 0, so that they come first. All other rows
-	// are in group 1.
+	// Sort the changed rows into output order. Each entry is {0 if deleted or else 1, sort key, ID of the old
+	// row, ID of the new row}.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
 	// The input is sorted by key, so a row's new version directly follows its old version. This variable holds
@@ -72,9 +69,8 @@ func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error
 		if isNew && old[ref] != 0 && [3]uint64(old[:]) == [3]uint64(t[:]) {
 			pair := tuple{1, t[sequence], old[ref], t[ref]}
 			if order == updatesFirst {
-				// Use the sequence number of the row's old version as the sort key. Every old version has a
-				// lower number than any new version. Inserted rows have only a new version, so they sort after
-				// all updated rows.
+				// Sort an updated row by its old version. Old versions sort before all new ones, so updates
+				// come before inserts.
 				pair[1] = old[sequence]
 			}
 			old = tuple{}

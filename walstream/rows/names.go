@@ -27,9 +27,9 @@ type Names struct {
 	roots map[uint32]string
 }
 
-// maxNamed is the smallest page count that is too large for Names. An overflow page starts with the number of
-// the next page. From page 2^25 on, the first byte of that number can equal a b-tree page type, so an
-// overflow page could be mistaken for a b-tree page.
+// maxNamed limits the database size, in pages, for which changed tables can be identified. With 2^25 pages or
+// more, an overflow page could be mistaken for a b-tree page, because the page number at its start could look
+// like a page type.
 const maxNamed = 1 << 25
 
 var (
@@ -63,11 +63,10 @@ func (n *Names) open(p Pages) (*dbState, error) {
 	return s, err
 }
 
-// Read scans the database to learn which table each page belongs to. Call it when [Names.Next] cannot trace a
-// changed page to its table and returns [ErrUnread].
+// Read scans the whole database to learn which table each page belongs to. Call it after an [ErrUnread] error.
 //
-// The database may change during the scan. The caller must then include all pages written since the scan
-// started in its next call to Names.Next.
+// The scan may miss concurrent changes. Report any pages written during the scan in the next call to
+// [Names.Next].
 func (n *Names) Read(p Pages) error {
 	s, err := n.open(p)
 	if err != nil || s.count == 0 {
@@ -106,10 +105,12 @@ func (n *Names) readSchema(s *dbState) error {
 	return nil
 }
 
-// Next returns the sorted names of the tables that a series of commits touched. The after argument is the
-// database state that the commits produced, and the changed argument lists the pages that they wrote. Next
-// omits SQLite's internal tables (sqlite_*). If a shadow table was touched, its virtual table is included too.
-// If the error is [ErrUnread], the result may be incomplete.
+// Next returns the sorted names of the tables that a series of commits touched. It takes the resulting database
+// state and the numbers of the written pages.
+//
+// SQLite's internal tables are omitted. A change to a shadow table also counts for its virtual table.
+//
+// If a page cannot be traced to a table, Next returns a partial result and [ErrUnread].
 func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	s, err := n.open(after)
 	if err != nil || s.count == 0 {
@@ -153,8 +154,8 @@ func (n *Names) Next(after Pages, changed []uint32) ([]string, error) {
 	}
 	maps.DeleteFunc(touched, func(name string, _ bool) bool { return strings.HasPrefix(Fold(name), "sqlite_") })
 	if len(unknown) > 0 {
-		// The caller is expected to rescan the database and repeat this call. Restore the old schema rows, so
-		// that the repeated call detects the same schema changes.
+		// Some pages could not be traced to a table, so the caller will retry. Restore the old schema, so that
+		// the retry reports the schema changes again.
 		n.objects = was
 		err = fmt.Errorf("%w: page %d", ErrUnread, unknown[0])
 	}
@@ -181,8 +182,8 @@ func (n *Names) resolveTables(s *dbState, changed []uint32, touched map[string]b
 	return unknown, schema, nil
 }
 
-// addSchemaChanges compares two sets of sqlite_schema rows. For each row that is only in the first set, it adds
-// the name of the row's table to the touched set.
+// addSchemaChanges marks a table as touched if one of its sqlite_schema rows is in set a but not in set b. Call
+// it in both directions to find all schema changes.
 func addSchemaChanges(a, b map[object]bool, touched map[string]bool) {
 	for o := range a {
 		if !b[o] {
@@ -221,15 +222,14 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	// Errors are safe to ignore here. At worst, a child page is left with a missing or wrong parent link, and
-	// links are verified before they are followed.
+	// Ignore a page that fails to parse. A recorded parent is only a hint, and is verified before use.
 	_ = s.eachChild(&page, set)
 	return nil
 }
 
-// root returns the root page of the b-tree that contains the given page, by following the recorded parent of
-// each page. It returns 0 if a parent is unknown or no longer points to its child. The known map caches the
-// results for one state of the database, because large blobs have long overflow chains.
+// root returns the root page of the b-tree that contains the given page, or 0 if it cannot be determined.
+//
+// The map caches results for one database state, so that a long overflow chain is walked only once.
 func (n *Names) root(s *dbState, no uint32, known map[uint32]uint32) (uint32, error) {
 	var path []uint32
 	root := uint32(0)

@@ -261,8 +261,8 @@ func (r *sqlGenerator) transaction() {
 	if r.IntN(8) == 0 {
 		tables, kinds := r.tables, r.kinds
 		_ = r.w.try("ROLLBACK")
-		// The rollback may have undone a CREATE or a rename, so the generator's list of table names may be
-		// stale. That is harmless: SQLite rejects later statements that use such a name.
+		// The ROLLBACK above may have undone a CREATE or a rename, leaving stale table names in r.tables. That
+		// is harmless: SQLite rejects statements that use them.
 		r.tables, r.kinds = tables, kinds
 		return
 	}

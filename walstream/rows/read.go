@@ -84,7 +84,7 @@ func (r *tableScan) canSkip(n *node, i int) bool {
 	}
 	b, err := n.cellBytes(i)
 	if err != nil {
-		// The cell is corrupt. Do not skip it, so that the scan fails when it tries to read the cell.
+		// The cell is corrupt. Let the caller read it and report the error.
 		return false
 	}
 	last, used := varint(b[4:])

@@ -51,8 +51,8 @@ func TestShadowTableReplacesTable(t *testing.T) {
 	}
 }
 
-// TestKeyMoves checks that a rebuilt table is reported as dropped and created if its rows are now
-// identified differently. If its columns were only reordered, it must be reported as altered.
+// TestKeyMoves rebuilds a table under the same name. If its primary key changes, the table must be reported as
+// dropped and created. If its columns are only reordered, it must be reported as altered.
 func TestKeyMoves(t *testing.T) {
 	const recreated, altered = "table dropped t, table created t, c t []>", "table altered t"
 	for _, tt := range []struct{ before, after, want string }{

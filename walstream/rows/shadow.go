@@ -32,9 +32,8 @@ func IsShadowTable(virtual, sql, table string) bool {
 	return shadow
 }
 
-// isShadowTable reports whether table certainly stores the content of one of the virtual tables in s. It
-// returns false if the virtual table's module is unknown, because reporting extra changes is better than
-// hiding an application's table.
+// isShadowTable reports whether table certainly stores the content of a virtual table. Changes to such tables
+// are hidden, so it returns false when in doubt.
 func (s *schema) isShadowTable(table string) bool {
 	if !strings.Contains(table, "_") {
 		return false
@@ -50,8 +49,8 @@ func (s *schema) isShadowTable(table string) bool {
 	return false
 }
 
-// shadowTable reports whether table may be a shadow table of the given virtual table. certain is false if
-// that is a guess from the name, because the module is unknown.
+// shadowTable reports whether table may be a shadow table of the given virtual table. The second result is
+// false if the virtual table's module is unknown, which makes the answer a guess.
 func shadowTable(virtual, sql, table string) (shadow, certain bool) {
 	suffix, ok := strings.CutPrefix(Fold(table), Fold(virtual)+"_")
 	if !ok {

@@ -46,9 +46,8 @@ func TestEventOrder(t *testing.T) {
 	t.Run("disk", check)
 }
 
-// checkKeyedOrder checks the order in which [Keyed] emits events when primary keys are shuffled among rowids.
-// Deletes come first, then updates, then creates. Deletes and updates follow the order of the old rows. Creates
-// follow the order of the new rows.
+// checkKeyedOrder checks the order of the events from [Keyed]: deletes, then updates, then creates. Deletes and
+// updates are ordered by old rowid, and creates by new rowid.
 func checkKeyedOrder(t *testing.T) {
 	const n = 300
 	table := &Table{Name: "t", Alias: -1, Primary: []int{0}}
