@@ -42,9 +42,8 @@ var stacks = []stack{
 	{"Go, mattn", "main.go", []string{"go", "run", "FILE"}, []string{"go", "version"}},
 }
 
-// withoutExtension describes the test program for PHP's PDO, which does not load the SQLite extension
-// lsnode.so. Without the extension, a connection opened on a follower stays read-only after the node becomes
-// primary. This program can write anyway, because it opens a new connection for each request.
+// withoutExtension is a PHP test program that does not load lsnode's SQLite extension. It opens a new
+// connection for each request, which lets it write once its node becomes primary.
 var withoutExtension = stack{"PDO", "pdo.php", []string{"php", "FILE"}, []string{"php", "-r", "exit(class_exists('PDO') ? 0 : 1);"}}
 
 // jars is the class path of Debian's SQLite JDBC driver and HikariCP packages.
@@ -163,10 +162,8 @@ func expectReplies(programs []*program, want, line string) {
 
 const insert = "INSERT INTO item(n) VALUES(1)"
 
-// reopenPause mirrors REOPEN_PAUSE in the SQLite extension lsnode.so. When a node becomes primary, the
-// extension makes read-only connections writable by reopening them. A read in a transaction triggers a reopen
-// at most once per reopenPause. Tests sleep longer than this after a failover, so that their next transaction
-// is sure to trigger one.
+// reopenPause mirrors REOPEN_PAUSE in lsnode's SQLite extension, which throttles attempts to make a read-only
+// connection writable. Tests sleep longer than this after a failover, so that the next attempt is not skipped.
 const reopenPause = 100 * time.Millisecond
 
 // checkSurvivesFailover checks that programs that use n's database can write while n is primary, and get a
@@ -215,9 +212,8 @@ func TestStacks(t *testing.T) {
 	expectReplies(programs, "unconfirmed", "transaction "+insert)
 }
 
-// TestPoolWithAssertions checks that the extension lsnode.so can make a read-only connection writable without
-// failing SQLite's internal assertions. It loads the same lsnode.so into three debug builds of SQLite: one with
-// connection mutexes, one without, and one that uses musl.
+// When a follower becomes primary, lsnode's SQLite extension makes existing connections writable.
+// TestPoolWithAssertions checks that this trips no assertion in debug builds of SQLite.
 func TestPoolWithAssertions(t *testing.T) {
 	if !long() {
 		t.Skip("SQLite is compiled for it: LSNODE_LONG=1")

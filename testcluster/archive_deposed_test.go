@@ -77,8 +77,8 @@ func TestDeposedPrimaryAndArchive(t *testing.T) {
 	for range pick(1, 5) {
 		a.deposeOnce(through)
 	}
-	// The test has planted bogus objects in the archive, so "lsnode archive check" may report problems. Each
-	// problem must have the Unread flag, which means that a default restore never reads the affected object.
+	// "lsnode archive check" may complain about the bogus objects that the test planted. It must mark each
+	// problem as being in data that an ordinary restore never reads.
 	out, _ := a.Nodes[0].Exec(a.ctx, "archive", "check", a.direct(), "--json")
 	var checked []struct {
 		Problems []struct {

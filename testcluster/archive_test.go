@@ -58,9 +58,8 @@ func TestRestoreToAnyPoint(t *testing.T) {
 	a.runSteps(s, primary, length)
 	_, err := primary.Run(a.ctx, "snapshot", testcluster.DatabaseName)
 	a.must(err)
-	// Compaction merges archived commits, so a restore may end at an earlier commit than requested. The last
-	// commit before a snapshot or a switchover can always be restored exactly. Record how many commits the test
-	// has made at each of those points.
+	// Remember the commits that must be exactly restorable: the last one before a snapshot or a switchover.
+	// Others may be merged by compaction.
 	sure := []int{s.count()}
 	a.runSteps(s, primary, length/2)
 	_, err = primary.Run(a.ctx, "switchover")
@@ -95,12 +94,11 @@ func (a *onS3) runSteps(s *steps, primary *testcluster.Node, commits int) {
 	})
 }
 
-// restoreToPoint runs a point-in-time restore with args and verifies the rows. Commits are numbered in the
-// order in which the test made them, and the result is the number of the last commit restored.
+// restoreToPoint runs a point-in-time restore, verifies the rows, and returns the number of the last restored
+// commit.
 //
-// The restore must not go past the target commit. It may end earlier, because the archive merges commits. The
-// slice lists commits that are known to be exactly restorable, and the restore must include those that precede
-// the target.
+// The restore may stop short of the target commit, but must not pass it. It must include each earlier commit
+// that is listed as exactly restorable.
 func (a *onS3) restoreToPoint(s *steps, sure []int, most int, args ...string) int {
 	a.t.Helper()
 	r, err := a.restore(a.direct(), args...)

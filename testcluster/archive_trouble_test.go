@@ -62,8 +62,8 @@ func TestArchiveServerInTrouble(t *testing.T) {
 				})
 				a.must(err)
 			}
-			// Commits must not wait for the archive, so the writer has finished even if every upload failed. In
-			// that case, the status must show all of its commits as waiting to be archived.
+			// If uploads were failing, the status must show all of the writer's commits as waiting to be
+			// archived.
 			if s := a.status(primary).Archived(testcluster.DatabaseName); tt.says != "" && (s.Backlog < commits || s.BacklogBytes == 0 || s.BacklogSeconds == 0) {
 				t.Errorf("the backlog does not show: %+v", s)
 			}
@@ -80,8 +80,8 @@ func (a *onS3) forSubtest(t *testing.T) *onS3 {
 	sub, archived, world := *a, *a.archived, *a.world
 	world.t = t
 	archived.world, sub.archived = &world, &archived
-	// When the subtest ends, copy its list of commit record files and its writer count back to the parent
-	// fixture, so that later subtests see them.
+	// Copy the bookkeeping about test writers back to the parent, so that later subtests know about this
+	// subtest's commits.
 	t.Cleanup(func() { a.records, a.workers = world.records, world.workers })
 	return &sub
 }

@@ -295,11 +295,10 @@ func (c *Cluster) PrimaryNow(ctx context.Context, except ...*Node) (*Node, strin
 	return nil, strings.Join(seen, "; ")
 }
 
-// Heir waits for a failover and returns the new primary. Each node has an application in the writers map that
-// keeps trying to write. The new primary is the node whose application commits after the given [app.Clock]
-// time. The old primary, which may be nil, is ignored.
+// Heir waits for a failover and returns the new primary, with the time at which its writes began to succeed.
 //
-// Heir also returns the time at which that application's writes began to succeed.
+// Each node runs an application that keeps trying to write. The new primary is a node, other than the old one,
+// that commits after the given [app.Clock] time.
 func Heir(ctx context.Context, writers map[*Node]*app.Child, old *Node, since int64) (*Node, int64, error) {
 	for {
 		for n, c := range writers {

@@ -159,8 +159,8 @@ func TestDamageIsRepaired(t *testing.T) {
 				continue
 			}
 			w.checkpoint(n)
-			// The seen function counts the node's log messages about damage. The test needs the log because the
-			// node may detect the damage on its own before "lsnode verify" does.
+			// The node may repair the damage before "lsnode verify" runs, leaving that command nothing to
+			// report. So also count the log messages about damage.
 			seen := func() (count int) {
 				log := n.LogTail(1 << 30)
 				for _, output := range []string{"damage is repaired", "it was overwritten", "pages were modified outside SQLite", "written to outside SQLite"} {

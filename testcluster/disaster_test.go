@@ -26,11 +26,10 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// base lists the commits made before the test last destroyed all nodes, as paths of files in which the
-	// test's writers logged them. All of these commits are known to be in the archive.
+	// base holds the paths of files that list the commits made before the test last destroyed the cluster. All
+	// of those commits are in the archive.
 	base []string
-	// before is how many commit log files the test's writers had created when the test last destroyed all
-	// nodes. Later entries in world.records belong to the restored cluster.
+	// The before field is the number of test writers that were started before the cluster was last destroyed.
 	before int
 }
 
@@ -128,9 +127,8 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords returns files that list commits known to be in the archive. Each test writer logs its commits
-// to a file. archivedRecords copies those files as they are now, and then waits until the archive has caught
-// up. For writers that ran before the cluster was last destroyed, it returns the copies made back then.
+// archivedRecords waits for the archive to catch up, and returns the paths of files that list the test's
+// archived commits. These include archived commits from before the cluster was last destroyed.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)
@@ -324,8 +322,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	sure := a.archivedRecords(other)
 
-	// Restart the cluster that owned the archive before another cluster took it over. It must still accept
-	// writes, but fail to archive them.
+	// Restart the archive's original owner. Another cluster has taken the archive over, so writes must succeed
+	// but archiving must fail.
 	a.must(a.StartNode(owner))
 	_, err = owner.WaitFor(a.ctx, "a primary", testcluster.IsPrimary)
 	a.must(err)
@@ -339,8 +337,8 @@ func TestForeignArchive(t *testing.T) {
 	a.must(err)
 	owner.Kill()
 
-	// The second cluster has adopted the archive, and that must be permanent. Save its token, destroy its node,
-	// and check that the node restores from the archive without --adopt-archive.
+	// Adopting an archive is permanent. After its data is wiped, the new owner must be able to restore with
+	// just its token, without --adopt-archive.
 	a.saveToken(other)
 	a.destroy(other)
 	other.TokenFile, other.Args = a.token, args

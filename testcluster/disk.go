@@ -169,9 +169,8 @@ func writeRange(path string, rng *rand.Rand) error {
 
 // PowerOff unmounts the disk if it is mounted. No file on it may be open.
 //
-// It then replaces the image file with a copy, so that the next PowerOn mounts a separate file system. The
-// old file system may still be active in the kernel, because mount namespaces created since PowerOn have it
-// mounted.
+// The old file system can stay mounted in other mount namespaces and keep writing to the disk image. PowerOff
+// therefore replaces the image with a copy.
 func (d *Disk) PowerOff() error {
 	if !d.mounted {
 		return nil

@@ -345,8 +345,8 @@ func TestExtensionConnections(t *testing.T) {
 	}
 	c.want(0, "3", "INSERT INTO t VALUES(1)", "SELECT count(*) FROM t")
 
-	// The next commits ask to wait for the archive, but this node has none. The extension reports such an
-	// unconfirmed commit as SQLITE_WARNING, which is code 28 with the generic text "warning message".
+	// Make commits wait until they are archived, which fails because this node has no archive. The extension
+	// reports the failed wait as SQLITE_WARNING, code 28.
 	const fails = "error 28: warning message"
 	c.want(1, fails, "SELECT lsnode_commit_waits('archive')", "INSERT INTO t VALUES(1)")
 	c.want(1, fails, "BEGIN", "INSERT INTO t VALUES(2)", "COMMIT")
@@ -356,20 +356,19 @@ func TestExtensionConnections(t *testing.T) {
 	c.want(1, "1", "SELECT lsnode_error() IS NOT NULL") // reading the error does not clear it
 	c.want(1, "error 1: no such table: none", "INSERT INTO none VALUES(1)")
 	c.want(1, "error 1: no such savepoint: none", "BEGIN", "RELEASE none")
-	// lsnode_error explains why a commit could not be confirmed, but only until the next transaction starts.
-	// The BEGIN above has therefore cleared it.
+	// The previous BEGIN started a new transaction, which resets lsnode_error() to NULL.
 	c.want(1, "<nil>", "ROLLBACK", "SELECT lsnode_error()")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(3)", "COMMIT")
 	c.want(1, "", "BEGIN", "SELECT lsnode_transaction_waits('no')", "INSERT INTO t VALUES(4)", "ROLLBACK")
-	// The earlier transactions turned off waiting only for themselves. This commit waits for the archive again,
-	// and so returns an error, because the node has no archive.
+	// lsnode_transaction_waits affects only one transaction. This commit again waits to be archived, and
+	// reports an error because there is no archive.
 	c.want(1, fails, "INSERT INTO t VALUES(5)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 0", "INSERT INTO t VALUES(6)")
 	c.want(1, fails, "PRAGMA wal_autocheckpoint = 1000", "INSERT INTO t VALUES(7)")
 	c.want(1, "1,1,1,1,2,3,5,6,7", "SELECT group_concat(x) FROM t")
 
-	// The connection's wait setting also applies to an attached database that lsnode replicates. This commit
-	// waits for the archive and returns an error, because the node has no archive.
+	// A commit to an attached, replicated database also waits to be archived, and reports an error because
+	// there is no archive.
 	c.want(1, fails, "ATTACH '"+n.DB("second")+"' AS second", "INSERT INTO second.item(n) VALUES(1)")
 	c.want(1, "", "DETACH second")
 

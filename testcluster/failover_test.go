@@ -139,8 +139,8 @@ func TestPrimaryLost(t *testing.T) {
 	t.Logf("%+v; by the nodes' own count %d, exact: %v", v, reported, exact)
 	low, high := int64(v.Quarantined), int64(v.Quarantined+v.Doubtful)
 	if !exact {
-		// The nodes may undercount the lost commits that they saved in their quarantine directories. Require
-		// only that they report at least one if there are any.
+		// The nodes' count of lost commits is only a lower bound. Require just that it is nonzero if a commit
+		// was lost.
 		low = min(low, 1)
 	}
 	if reported < low || reported > high {

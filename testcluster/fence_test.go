@@ -52,8 +52,8 @@ func checkReadOnly(t *testing.T, n *testcluster.Node) {
 	}
 }
 
-// checkDeposed checks that n, a former primary, rejects writes and can be read. It ignores failures if n has
-// become primary again. With short election timeouts, that can happen at any time on a busy machine.
+// checkDeposed checks that a former primary's database allows reads but rejects writes. It tolerates a node
+// that has been reelected meanwhile, which is possible on a busy machine.
 func (w *world) checkDeposed(n *testcluster.Node) {
 	w.t.Helper()
 	wrong := tryWrites(w.t, n)

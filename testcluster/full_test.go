@@ -71,8 +71,8 @@ type smallDiskCluster struct {
 
 func newSmallDiskCluster(t *testing.T) *smallDiskCluster {
 	t.Helper()
-	// Make the followers nonvoters, because on a busy machine voters may elect another primary. With
-	// LSNODE_LONG=1, all nodes vote.
+	// Except in long test runs, make the followers nonvoters, so that a busy machine cannot cause an unplanned
+	// failover.
 	w := started(t, 4*time.Minute, testcluster.Options{
 		Small: smallBytes, Nonvoters: !long(), Args: append([]string{"--log-bytes", fmt.Sprint(64 << 20)}, calm...),
 	})

@@ -12,9 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/app"
 )
 
-// waitRefused waits until the application c has had another write refused. The before argument is c's earlier
-// count of refused writes. The result is the elapsed time, measured from the since argument (an [app.Clock]
-// time).
+// waitRefused waits until an application's count of refused writes exceeds the given count. It returns the time
+// elapsed since the given [app.Clock] reading.
 func (w *world) waitRefused(c *app.Child, before, since int64) time.Duration {
 	w.t.Helper()
 	w.waitReport(c, "a refusal", func(r app.Report) bool { return r.Refused > before })
@@ -131,8 +130,8 @@ func TestGuardLeavesSoleVoterOpen(t *testing.T) {
 	bank := w.writer(n, "bank", "--rate", "200")
 	w.waitMore(bank, 20)
 	w.must(n.Stop())
-	// With several voters, the guard would make the database read-only when the suspended primary's lease
-	// expired. Keep writing beyond that time, to show that this does not happen with one voter.
+	// lsnode is suspended, but the application writes directly to the database file. With a single voter, those
+	// writes must keep succeeding after the lease would have expired.
 	w.waitMore(bank, 300)
 	w.must(n.Cont())
 	n.Kill()

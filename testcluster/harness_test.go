@@ -247,11 +247,11 @@ func (w *world) pause(most time.Duration) {
 	time.Sleep(time.Duration(w.rng.Int64N(int64(most))))
 }
 
-// checkSingleWriter fails the test if two nodes were writable at the same time. The notes argument, a result of
-// world.probers, maps each node to the file that records when it was writable.
+// checkSingleWriter fails the test if two nodes were writable at the same time. It reads one file per node,
+// which records when test writes succeeded there.
 //
-// The check would prove nothing without a change of primary, so the test must have seen at least two primaries.
-// The files must also record at least as many writable periods as there were primaries.
+// To avoid passing vacuously, it also requires at least two primaries, and at least that many recorded periods
+// of writing.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

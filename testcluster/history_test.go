@@ -154,8 +154,7 @@ func (w *world) drill(banks map[*testcluster.Node]*app.Child) {
 	if f.Was != old.Name || f.Primary == old.Name {
 		t.Errorf("%+v", f)
 	}
-	// "lsnode drill" must refuse to kill the new primary. One of the three nodes is already down, and the last
-	// node could not elect a primary alone.
+	// One of three nodes is down, so killing another would leave no majority. The command must refuse.
 	if _, err := asked.Run(w.ctx, "drill", "--kill", "--yes"); err == nil {
 		t.Error("a drill that leaves no majority was done")
 	}

@@ -28,9 +28,8 @@ const (
 	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long the primary's proxy holds back a response to find out which commits it may
-// reflect. The client is told about those commits, so that its later reads include them. The limit also covers
-// the optional wait for a quorum after a write.
+// markTimeout limits how long the primary's proxy delays a response to look up the latest commit positions for
+// the client. It includes the optional wait for a quorum after a write.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.
@@ -49,9 +48,8 @@ type attempt struct {
 	sent     atomic.Bool
 	// onHeader is called when the response header arrives.
 	onHeader func()
-	// settled is set when a forwarded attempt gets its response header, ends, or is canceled because the
-	// primary has changed. It ensures that a change of primary does not cancel an attempt that already has a
-	// response.
+	// The settled flag decides a race between a forwarded request's response and its cancellation after a
+	// change of primary. Whichever sets the flag first wins.
 	settled atomic.Bool
 	// counted is true while the attempt is counted in Proxy.requests, the requests that Drain waits for.
 	counted bool
@@ -81,9 +79,8 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// A switchover first stops accepting writes, and then waits for the writes in flight. It may have
-		// finished that wait just before this write was counted. So check again that this node still accepts
-		// writes.
+		// A switchover waits only for writes that are registered as in flight, and may have just missed this
+		// one. Check again that this node still accepts writes.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
@@ -115,10 +112,10 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	return a.err
 }
 
-// watchPrimary cancels a forwarded attempt that is unlikely to get a response, because a connection to a dead
-// host can hang for a long time. It cancels a read once another node is primary. It cancels a write only if the
-// target node also appears to be dead. Watching stops when the response header arrives or the returned function
-// is called.
+// watchPrimary cancels a forwarded request if the primary changes, because a connection to a dead host can hang
+// for a long time. Writes are spared while the old primary seems alive.
+//
+// Watching stops when the response header arrives or the returned function is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {
 	responded := make(chan struct{})
 	// Start watching only after watchDelay. Most responses arrive sooner, and then need no goroutine.

@@ -65,9 +65,8 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		// The request body is now too large to buffer for a retry. Readers that are behind can no longer catch
-		// up, and are recognized by an offset below maxReplay. This reader has missed nothing, so move its
-		// offset up to that threshold.
+		// The body has outgrown the retry buffer, so only this reader can continue. Mark it with the offset
+		// maxReplay. Any reader with a lower offset has missed data and will fail.
 		r.off = maxReplay
 	} else {
 		b.buf = append(b.buf, p[:n]...)

@@ -7,9 +7,8 @@ import (
 )
 
 var (
-	// ErrLost means that a client has seen a commit that this node cannot provide by waiting. The commit was
-	// lost, for example in a failover, or its database is unknown on this node. [Cluster.Reach] wraps this
-	// error.
+	// ErrLost means that it is pointless to wait for a commit to reach this node. The commit was lost, for
+	// example in a failover, or the node does not know its database.
 	ErrLost = errors.New("the commit of the client's bookmark was lost in a failover or recovery")
 	// ErrDeposed is wrapped by [Cluster.Committed] if this node is no longer primary in the given epoch.
 	ErrDeposed = errors.New("this node is no longer the primary")
@@ -40,14 +39,13 @@ type Cluster interface {
 	// [Peers].
 	Dial(ctx context.Context, node string) (net.Conn, error)
 
-	// Reach blocks until the local replicas of the proxied databases have reached the given positions. It
-	// returns an error if ctx is done or a database is unavailable on this node. The error wraps ErrLost if a
-	// position is not in the cluster's history or its database is unknown here.
+	// Reach waits until the local replicas have caught up to the given positions. The error wraps ErrLost if a
+	// commit was lost or this node does not know its database.
 	Reach(ctx context.Context, marks Marks) error
 
-	// Seen returns, for each proxied database, the newest position that a local reader may have seen. Readers
-	// on the primary can see a commit before lsnode has assigned it a position. On the primary, the result is
-	// therefore flagged as possibly incomplete.
+	// Seen returns the newest position that local readers may have seen in each proxied database.
+	//
+	// On the primary, readers can see commits that have no position yet, so the result has Unknown set.
 	Seen() Marks
 
 	// Committed returns, for each proxied database, a position that includes everything committed before the

@@ -36,25 +36,24 @@ type delivery struct {
 	body  replay
 	began time.Time
 
-	// marksLost is true if the client's bookmarks can never be satisfied, because they refer to a lost commit
-	// or an unknown database. The response then replaces the bookmarks in the client's cookies.
+	// marksLost is true if the client's cookies or headers name a lost commit or an unknown database. The
+	// response then replaces those cookies.
 	marksLost bool
 	// appDown is true if the proxy has just tried to serve a read from this follower's own application server,
 	// and that attempt failed. The next attempt then goes to the primary, if there is one.
 	appDown    bool
 	sent       bool // an application may have received the request
 	deliveries int  // number of attempts that may have reached an application
-	// writable is this node's epoch if the node was the writable primary when it passed the request to its
-	// application, and otherwise 0.
+	// The writable field holds the epoch in which this node, as primary, passed the request to its application.
+	// It is 0 if the node was not accepting writes.
 	writable uint64
-	// before holds the database positions from just before the application got the request. It shows which
-	// databases a write may have changed. It is set only if the proxy is configured to wait for a quorum after
-	// writes.
+	// The before field holds each database's position from just before the request. After a write, the proxy
+	// waits for a quorum only on databases that have advanced. It is empty if such waiting is off.
 	before Marks
 }
 
-// run delivers the request to an application. It retries as long as that is safe, until Rules.Hold expires.
-// It does not retry if Config.MaxHeld requests are already waiting for a retry.
+// run delivers the request to an application, retrying for a limited time. It never resends a write that may
+// have arrived, and gives up if too many requests are already waiting.
 func (t *delivery) run(r *http.Request) (Outcome, error) {
 	t.began = time.Now()
 	holdUntil, sendBy := t.began.Add(t.p.cfg.Rules.Hold), t.began.Add(max(t.p.cfg.Rules.Hold, dialTimeout))
@@ -85,8 +84,8 @@ func (t *delivery) run(r *http.Request) (Outcome, error) {
 	}
 }
 
-// maxDeliveries limits the number of attempts that may have reached an application without producing a
-// response. The limit exists because the request itself may be crashing the application.
+// maxDeliveries limits how many times an unanswered request is sent to an application, because the request
+// itself may be causing crashes.
 const maxDeliveries = 3
 
 // isPermanent reports whether the request must not be retried after err.
@@ -126,11 +125,10 @@ func (t *delivery) try(sendBy time.Time, r *http.Request, view View) (Outcome, e
 	return Failed, errNoPrimary
 }
 
-// waitForReplica waits briefly until this node's replicas have every commit that the client has seen, and
-// reports whether they do. It returns false immediately if those commits are unknown or were lost.
+// waitForReplica waits briefly for this node to catch up with the commits that the client has seen, and reports
+// whether it did.
 //
-// If another node is primary, the read can go there instead, so the wait lasts at most the configured time.
-// Otherwise the wait lasts at most one retry interval, and the caller tries again.
+// It returns false immediately if the proxy cannot identify those commits or knows that they were lost.
 func (t *delivery) waitForReplica(ctx context.Context, sendBy time.Time, remotePrimary bool) bool {
 	if t.marks.Unknown || t.marksLost {
 		return false

@@ -32,14 +32,11 @@ func endless(resp *http.Response) bool {
 		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/event-stream")
 }
 
-// holdLargeBody delays a forwarded request while this node's application is being restarted.
+// holdLargeBody makes a large forwarded request wait on the primary while the primary's application restarts.
+// The wait is limited, and ends if the primary changes.
 //
-// Normally the primary refuses requests during a restart. The forwarding proxy then retries them, and can
-// switch to a new primary if this node dies. A large body cannot be resent, however, so a request that may have
-// one waits here instead.
-//
-// The wait ends when the application is back, when this node is no longer primary, or after the configured hold
-// time.
+// Small requests are refused instead, so that their sender can retry them on whichever node is primary. A large
+// body cannot be resent.
 func (p *Proxy) holdLargeBody(r *http.Request) {
 	if !p.requests.isClosed() || r.ContentLength >= 0 && r.ContentLength <= maxReplay {
 		return

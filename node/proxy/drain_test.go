@@ -60,8 +60,8 @@ func TestDrainedPrimaryHoldsRequests(t *testing.T) {
 	large := strings.Repeat("x", 2*maxReplay)
 	read, write := w.client().async("n1", "GET", "/", ""), w.client().async("n2", "POST", "/", "small")
 	upload := w.client().async("n3", "POST", "/", large)
-	// While the primary's application is paused, requests wait in the proxies. The read and the large upload
-	// wait on the primary, n1. The small write waits on n2, which can resend it.
+	// The primary, n1, is paused. It holds two requests itself: its own client's read, and the upload, which is
+	// too large to resend. Node n2 holds the small write and keeps retrying it.
 	n.awaitHeld(t, 2)
 	w.node("n2").awaitHeld(t, 1)
 	if n.requests() != 0 {

@@ -73,7 +73,6 @@ func (f *inFlight) wait(ctx context.Context) {
 	}
 }
 
-// Settle blocks until the local application has finished all write requests from this proxy, or ctx is done. To
-// keep new writes from starting, the caller must first make this node unwritable, so that [View.Writable] is
-// zero.
+// Settle waits until the local application has finished all write requests from this proxy, or ctx is done. The
+// caller must first stop the node from accepting new writes.
 func (p *Proxy) Settle(ctx context.Context) { p.writes.wait(ctx) }

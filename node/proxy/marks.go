@@ -38,9 +38,8 @@ type Marks struct {
 	Unknown bool
 }
 
-// String encodes how far a client has seen each database, as "NAME=BOOKMARK&…" sorted by name. Each BOOKMARK is
-// a position in text form. The result needs no quoting in a header or cookie. It is "*" if the positions are
-// unknown or the text would be too long.
+// String encodes the database positions as "NAME=POSITION&…", sorted by name and safe to use in a header or
+// cookie. It returns "*" if the positions are unknown or the text would be too long.
 func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
@@ -59,9 +58,10 @@ func (m Marks) String() string {
 	return string(text)
 }
 
-// ParseMarks parses database positions as encoded by [Marks.String]. It also accepts a bare bookmark (one
-// position in text form, without a database name), as the sync API returns it. The sole argument names the
-// database for a bare bookmark; if that argument is empty, a bare bookmark is an error.
+// ParseMarks parses database positions as encoded by [Marks.String].
+//
+// The sync API returns a position without a database name. For such input, the second argument supplies the
+// name and must not be empty.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":

@@ -44,14 +44,12 @@ func NewPeers(proxies []*Proxy, logger *slog.Logger) *Peers {
 // Offer accepts a connection from another node's proxy.
 func (s *Peers) Offer(conn net.Conn) { s.conns.Offer(conn) }
 
-// lingerTime is how long Peers keeps its connections open at shutdown, so that it can explicitly refuse late
-// requests. Another node's proxy may not know yet that the primary has changed. If it sent a write on a closing
-// connection, it could not tell whether the write had arrived.
+// lingerTime is how long connections from other nodes' proxies stay open at shutdown. A late write then gets a
+// clear refusal, whereas a broken connection would leave its outcome unknown.
 const lingerTime = 500 * time.Millisecond
 
-// Run serves the connections passed to Offer until ctx is done, and then shuts down and returns nil. If a
-// request has arrived within the last idleTimeout, another node may still have a connection open. Run then
-// delays the shutdown by lingerTime, so that a late request gets a response instead of a broken connection.
+// Run serves requests that other nodes forward, until ctx is done. If there was recent traffic, it delays its
+// shutdown briefly, so that late requests get a response instead of a broken connection.
 func (s *Peers) Run(ctx context.Context) error {
 	serveCtx, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()

@@ -16,9 +16,11 @@ func withHost(u *url.URL, host string) *url.URL {
 	return &to
 }
 
-// processResponse prepares an application's response for the client or the forwarding proxy. It adds a bookmark
-// header, which identifies the newest commits that the application may have seen. Paths that are configured as
-// not using a database get no bookmark. If processResponse returns an error, the response is discarded.
+// processResponse prepares an application's response to be passed on. If it returns an error, the response is
+// discarded.
+//
+// For requests that use a database, it adds the latest commit positions, so that the client's later reads do
+// not return older data.
 func (t *delivery) processResponse(resp *http.Response) error {
 	local := resp.Request.URL.Host == applicationHost
 	var marks Marks
@@ -34,9 +36,8 @@ func (t *delivery) processResponse(resp *http.Response) error {
 		if err != nil && resp.StatusCode < http.StatusInternalServerError {
 			return err
 		}
-		// An error here means that the request's commits may be lost. But the application responded with 5xx,
-		// so it has not promised the client any commit. Pass the response on, and report the database positions
-		// as unknown.
+		// The request's commits may be lost, but a 5xx response promises the client nothing, so let it through.
+		// Marking the positions as unknown sends the client's next reads to the primary.
 		if err != nil {
 			marks = Marks{Unknown: true}
 		}
@@ -68,9 +69,8 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 		return
 	}
 	resp.Header.Set(HeaderBookmark, text)
-	// The client's cookies record which commits it has seen, and a follower serves its reads only if it has
-	// those commits. If the commits were lost or are unknown, no follower ever qualifies. Replace the cookies
-	// in that case, so that the client's reads can return to the followers.
+	// A follower serves a client only if it has the commits named in the client's cookies. If the cookies name
+	// lost commits or say "unknown", no follower qualifies, so overwrite them with the current positions.
 	renew := t.marksLost || t.marks.Unknown
 	if t.class == write || renew {
 		resp.Header.Add("Set-Cookie", cookie(CookieBookmark, text).String())
@@ -83,9 +83,10 @@ func (t *delivery) setBookmark(resp *http.Response, marks Marks) {
 	}
 }
 
-// responseMarks returns the bookmark for a response from the local application: for each database, the newest
-// commit that the application may have seen. If the proxy is configured to confirm writes, responseMarks also
-// waits until a quorum has the request's commits.
+// responseMarks returns, for each database, the newest position that the local application may have seen while
+// it handled the request.
+//
+// After a write, it also waits for a quorum if the proxy is configured to do so.
 func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	if t.writable == 0 {
 		return t.p.cfg.Cluster.Seen(), nil
@@ -99,8 +100,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	case errors.Is(err, ErrDeposed):
 		return Marks{}, err
 	case err != nil:
-		// The application has handled the write, but lsnode cannot tell which commits it made. The proxy
-		// therefore cannot know when a follower is fresh enough for this client.
+		// The write was handled, but its position is unknown. The proxy cannot tell which followers have it, so
+		// the client must read from the primary.
 		t.p.cfg.Logger.Warn("the response to a write has no bookmark; the client's reads go to the primary until it receives one",
 			"error", err)
 		marks = Marks{Unknown: true}
@@ -111,8 +112,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	return marks, nil
 }
 
-// syncBaseline returns the local database positions before a request is delivered, so that [delivery.sync]
-// can tell which databases have advanced since. It returns empty Marks if Rules.Sync is off.
+// syncBaseline records the database positions before a request, so that the proxy can later wait for a quorum
+// on just the databases that changed. It returns nothing if such waiting is off.
 func (p *Proxy) syncBaseline() Marks {
 	if !p.cfg.Rules.Sync {
 		return Marks{}
@@ -120,9 +121,8 @@ func (p *Proxy) syncBaseline() Marks {
 	return p.cfg.Cluster.Seen()
 }
 
-// sync waits until a quorum has the commits of a write request on disk. It takes the database positions after
-// the request, and skips databases that did not change during the request. It fails if those positions could
-// not be determined.
+// sync waits until a quorum has a write request's commits on disk. The caller passes the database positions
+// from after the request; sync fails if they are unknown.
 func (t *delivery) sync(ctx context.Context, marks Marks) error {
 	if marks.Unknown {
 		return fmt.Errorf("%w: they cannot currently be replicated", errUnconfirmed)
@@ -141,8 +141,8 @@ func (t *delivery) sync(ctx context.Context, marks Marks) error {
 // Kinds of failure that the primary reports to the forwarding proxy in the Lsnode-Failed header.
 const (
 	failedRefused = "refused" // the application did not receive the request
-	// failedBroken means that the primary's proxy got no usable response from its application, which may have
-	// received the request.
+	// failedBroken means that the application gave no usable response. It may have received the request, so a
+	// write must not be retried.
 	failedBroken    = "broken"
 	failedUncertain = "uncertain" // the application responded, but its commits may be lost
 )

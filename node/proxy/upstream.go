@@ -156,7 +156,7 @@ type upstreamConn struct {
 	conn    net.Conn
 	host    string
 	limited io.LimitedReader // reads conn; its limit applies to the response header
-	// in buffers reads from the connection. It reads through the size limit for response headers.
+	// The in field is the buffered reader for responses. It is subject to the limit on header size.
 	in        *bufio.Reader
 	out       *bufio.Writer
 	idleSince time.Time

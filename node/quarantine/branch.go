@@ -23,12 +23,11 @@ import (
 // branchVersion is the format version of an entry's "branch" file.
 const branchVersion = 1
 
-// Branch describes a database at the branch point: the last position, [Entry].From, that the node shared
-// with the cluster before their histories diverged. It is used later to work out what the quarantined
-// commits changed, and what the cluster has changed since.
+// Branch describes a database just before a node's history diverged from the cluster's. It is used later to
+// work out what each side has changed since.
 //
-// It is stored in the entry's "branch" file as a line of JSON followed by the records of Images. Entries
-// written by older versions have no such file.
+// It is stored next to the quarantined database, in a file named "branch": one line of JSON, followed by the
+// old page contents. Older versions of lsnode do not write this file.
 type Branch struct {
 	Version int `json:"version"`
 	// PageCount is the database size in pages before the node's history diverged from the cluster's, or 0 if
@@ -36,15 +35,13 @@ type Branch struct {
 	PageCount uint32 `json:"page_count,omitempty"`
 	// Changed lists the pages that the quarantined commits are known to have changed.
 	Changed []uint32 `json:"changed,omitempty"`
-	// Images holds old page contents, from before the node's history diverged from the cluster's. They come
-	// from the node's transaction log, so some changed pages may be missing, and unchanged pages may be
-	// included. It is nil if there are none.
+	// Images holds page contents from before the node's history diverged from the cluster's, or is nil. It can
+	// be incomplete, because the transaction log may no longer have a page's old content.
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch saves the information needed to reconstruct a database as it was before a set of quarantined
-// commits. It writes b atomically and durably to the directory that holds those commits, which is identified by
-// its ID.
+// KeepBranch saves the data needed to undo a set of quarantined commits. It writes the data atomically and
+// durably into the quarantine entry with the given ID.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {
@@ -84,14 +81,12 @@ func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	return errors.Join(f.Close(), durable.SyncDir(dir))
 }
 
-// BranchPoint reconstructs a database as it was before the commits in the given quarantine entry, that is, at
-// position entry.From. It writes a new, ordinary SQLite file at path and verifies it against that position's
-// checksum. If it cannot reconstruct the exact state, it returns false and leaves no file at path. If path
-// already exists, it returns an error that wraps [fs.ErrExist].
+// BranchPoint reconstructs a database as it was before a set of quarantined commits, and writes it to a new
+// SQLite file at path. If the result does not have the expected checksum, it returns false and leaves no file.
+// If path exists, the error wraps [fs.ErrExist].
 //
-// The old content of some pages may not have been saved. BranchPoint takes those pages from the cluster's
-// current database, in the hope that they have not changed since. The first of the two file paths names a plain
-// copy of that database.
+// Some old pages may not have been saved. The parameter "now" is the path of a copy of the cluster's current
+// database, from which BranchPoint fills those gaps.
 func (q Dir) BranchPoint(ctx context.Context, entry Entry, now, path string) (exact bool, err error) {
 	if _, err := os.Lstat(path); err == nil {
 		return false, fmt.Errorf("reconstruct the database at the branch point: %s: %w", path, fs.ErrExist)
@@ -169,8 +164,8 @@ func records(r io.Reader) iter.Seq2[*walstream.Record, error] {
 	}
 }
 
-// patch undoes commits that one node had but the cluster lacks. It starts from a saved copy of that node's
-// database, and restores the old content of each page that those commits changed.
+// A patch reconstructs a database as it was before commits that the cluster has lost. Comparing the two states
+// shows an operator what those commits changed.
 type patch struct {
 	Branch
 	ctx                       context.Context
@@ -207,14 +202,11 @@ func (p *patch) close() (err error) {
 	return err
 }
 
-// run writes the database as it was before the quarantined commits, which one node had but the cluster lacks.
-// It works in three steps:
+// run reconstructs the database as it was before the quarantined commits, in three steps:
 //
-//  1. Copy the node's saved database, which includes those commits.
-//  2. Replace each page that those commits changed or truncated with the same page from the cluster's current
-//     database. The cluster never had those commits, so this is the old content unless the cluster has changed
-//     the page too.
-//  3. Write the old page contents that were saved. These are exact, so they override the guesses of step 2.
+//  1. Copy the quarantined database.
+//  2. Guess the old content of each changed or truncated page by taking it from the cluster's current database.
+//  3. Overwrite the guesses wherever the exact old content was recorded.
 func (p *patch) run(images iter.Seq2[*walstream.Record, error]) error {
 	size := int64(0)
 	for {
@@ -294,9 +286,9 @@ func (p *patch) finish() (sum walstream.Checksum, err error) {
 	return sum, nil
 }
 
-// asFenced sets the two file format version bytes in page 1 to the values that a replica has. Plain copies of a
-// database have other values there, so call asFenced before comparing a copy's checksum with the original's.
+// asFenced sets the file format version bytes in page 1 to the values that a replica has. Call it before
+// comparing an exported database's checksum with a replica's.
 //
-// Both bytes matter. Byte 19 selects WAL mode and is part of the checksum. Byte 18 makes a replica read-only.
-// It matters indirectly, if the database stores a checksum of its own at the end of each page.
+// Byte 19 is part of the checksum. Byte 18 is not, but it affects any per-page checksum that the database
+// itself stores in page 1.
 func asFenced(page1 []byte) { page1[18], page1[19] = sqlitefile.MarkFenced, sqlitefile.MarkWAL }

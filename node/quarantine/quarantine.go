@@ -26,8 +26,8 @@ type Entry struct {
 	Path string `json:"path,omitempty"` // path of the database on that node
 	// Epoch is the last epoch in which the node had written to this database's transaction log.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// From is the last position that the node shares with the cluster. To is the last position in the node's
-	// transaction log.
+	// From is the last position that the node and the cluster have in common. To is the last position in the
+	// node's transaction log.
 	From string `json:"from"`
 	To   string `json:"to"`
 	// Logged counts the commits that lsnode had captured in its transaction log. Uncaptured counts those that
@@ -36,8 +36,8 @@ type Entry struct {
 	Logged     uint64 `json:"logged_commits"`
 	Uncaptured int    `json:"uncaptured_commits"`
 	Exact      bool   `json:"exact"`
-	// Begun and Ended give the time span of the quarantined commits that are in the node's transaction log, by
-	// that node's clock. They are zero if the log has none of these commits, or if the time is unknown.
+	// Begun and Ended are the times of the first and last lost commit, by the node's clock. They cover only
+	// commits that reached the transaction log, and are zero if no time is known.
 	Begun time.Time `json:"logged_from,omitzero"`
 	Ended time.Time `json:"logged_to,omitzero"`
 	// Written is the last modification time of the database's WAL. It is set only if some quarantined commits
@@ -71,8 +71,8 @@ func Of(dataDir string) Dir {
 	return Dir{Path: filepath.Join(dataDir, "quarantine")}
 }
 
-// Keep creates an entry from a database's pages and a description, and returns the entry's directory. The
-// entry is durable on return. An entry left incomplete by a crash is never listed.
+// Keep saves a copy of a database and its description in a new quarantine subdirectory, and returns that
+// directory's path. The copy is durable on return. A copy left incomplete by a crash is never listed.
 func (q Dir) Keep(entry Entry, pages pageSource, pageSize uint32) (path string, err error) {
 	entry.Version = quarantineVersion
 	entry.File = entry.Database + ".db"

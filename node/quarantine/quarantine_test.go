@@ -120,7 +120,7 @@ func TestQuarantineOfAnotherVersion(t *testing.T) {
 	}
 }
 
-// BranchPoint refuses a path that exists, and leaves that file alone.
+// BranchPoint refuses to overwrite an existing file with its output.
 func TestBranchPointKeepsExistingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "precious.db")
 	dbtest.Must(t, os.WriteFile(path, nil, 0o600))

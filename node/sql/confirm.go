@@ -18,11 +18,8 @@ func outcomeUnknown(why error) *hrana.Error {
 
 // awaitDurable waits until a request's commit is as durable as the client asked, and returns nil on success.
 //
-// If the wait fails, for example during a failover, awaitDurable asks the current primary whether the commit
-// survived. If it did not, the error is TRANSACTION_LOST. If no primary responds, the error is OUTCOME_UNKNOWN.
-//
-// That fallback requires a known commit position and a client that asked for durability on a quorum. In other
-// cases, a failed wait is always OUTCOME_UNKNOWN.
+// If a wait for a quorum fails, awaitDurable tries to ask the current primary whether the commit survived. It
+// reports a lost commit as TRANSACTION_LOST, and any remaining doubt as OUTCOME_UNKNOWN.
 func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outcome) *hrana.Error {
 	waiting, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
@@ -41,8 +38,8 @@ func (s *Service) awaitDurable(ctx context.Context, q api.SQLRequest, out *outco
 	})
 	switch {
 	case askErr != nil:
-		// No primary could say whether the commit survived. Leave askErr out of the message: its text can say
-		// "nothing was changed", which the client would wrongly apply to its commit.
+		// The attempt to ask whether the commit survived has failed. Do not quote that error: it may say
+		// "nothing was changed", which the client would take to mean its commit.
 		return outcomeUnknown(fmt.Errorf("it was committed on the primary, but no quorum confirmed the commit: %w", err))
 	case !kept:
 		return &hrana.Error{Code: hrana.TransactionLost,

@@ -18,9 +18,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// writable returns the state of this node's current term as primary, or nil if an SQL request may not write
-// here now. During a handover of the primary role, only transactions that are already open may write. Pass true
-// for a request that continues such a transaction.
+// writable returns this node's current term as primary if SQL may write here now, and nil otherwise.
+//
+// During a switchover, only open transactions may write. The argument says whether the request continues one.
 func (s *Service) writable(open bool) *role.Session {
 	t := s.Session()
 	if t == nil || s.Current() != cluster.RolePrimary || !s.termActive(t) || t.Leaving.Load() && !open {
@@ -72,7 +72,8 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	if answer.Status != http.StatusOK {
 		return nil, rejection(answer)
 	}
-	// Read the position only now, because the request may have seen commits that arrived while it ran.
+	// The response tells the client how recent its data is. Look up that position after running the SQL, which
+	// may have seen newly arrived commits.
 	out := &outcome{body: answer.Body, rows: answer.Rows, length: answer.Length, at: d.Progress.MaxVisible()}
 	if !answer.Commits {
 		return out, nil
@@ -90,11 +91,11 @@ func (s *Service) runLocal(ctx context.Context, q api.SQLRequest, open bool) (*o
 	return out, nil
 }
 
-// workerError decides what happens to an SQL request after the worker process has failed to respond:
-//   - If the request never ran, it is retried. The result wraps errRefused.
-//   - If it may have written, the result is err, and the client is told that the outcome is unknown.
-//   - If it was a read and the node killed the worker on purpose, it is retried too.
-//   - Any other read fails with READ_FAILED.
+// workerError classifies a failure of the SQL worker process.
+//
+// It returns errRefused, which tells the caller to retry, if the request never ran or was a read that the node
+// killed on purpose. Other reads fail with READ_FAILED. For a possible write, the outcome is unknown and err is
+// returned unchanged.
 func workerError(err error, mayWrite bool) error {
 	switch {
 	case errors.Is(err, worker.ErrUnavailable), !mayWrite && errors.Is(err, worker.ErrKilled):
@@ -137,8 +138,8 @@ func (s *Service) capturedPosition(ctx context.Context, d *database.Database, te
 // Drain stops client SQL before this node gives up the primary role. It gives open transactions a limited time
 // to finish, and then kills the SQL worker process.
 //
-// Some requests may have committed just before that. Drain waits briefly so that each can record the position
-// of its commit. The request needs that position to ask the next primary whether the commit survived.
+// Finally it gives running requests a moment to look up their commits' positions. They need those to ask the
+// next primary whether the commits survived.
 func (s *Service) Drain(ctx context.Context) {
 	draining, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -148,8 +149,8 @@ func (s *Service) Drain(ctx context.Context) {
 	}
 }
 
-// captureWait is a short grace period before this node gives up the primary role. During that time, SQL
-// requests that have just committed can record the position of their commit.
+// captureWait is how long a departing primary waits for SQL requests to look up their commits' positions. A
+// request needs its position to ask the next primary whether its commit survived.
 const captureWait = 250 * time.Millisecond
 
 // Forget makes the SQL worker close its idle connections to the database file at path.

@@ -51,8 +51,8 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	switch {
 	case o.rows != nil && stream:
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		// Peek at the start of the response, which holds the client's session token. Only large responses reach
-		// this point, so there are always enough bytes.
+		// The session token at the start of the response shows whether a transaction is still open. Only large
+		// responses get here, so there are enough bytes to peek at.
 		start, err := in.Peek(maxBatonPrefix)
 		if err != nil {
 			o.discard()
@@ -91,7 +91,7 @@ type replacer struct {
 	io.Closer
 	in      *bufio.Reader
 	was, is []byte
-	// pending holds the part of the substituted text that did not fit into the caller's buffer. The next Read
+	// pending is the rest of a replacement string that did not fit into the caller's buffer. The next Read
 	// returns it first.
 	pending []byte
 }
@@ -112,7 +112,7 @@ func (r *replacer) Read(p []byte) (n int, err error) {
 			continue
 		case at > 0:
 			text = text[:at]
-		// Hold back the last bytes. Together with the next input, they may form the string to be replaced.
+		// Hold back the last few bytes, in case a match for the search string spans two reads.
 		case err == nil:
 			text = text[:len(text)-len(r.was)+1]
 		case err != io.EOF || len(text) == 0:

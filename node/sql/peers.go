@@ -23,31 +23,31 @@ import (
 
 // Protocol names the HTTP protocol with which nodes forward SQL over the node-to-node port.
 //
-//	POST /run     runs a pipeline, at most once per request number
-//	POST /again   returns the outcome of a request after a broken connection; if the
-//	              request has not arrived, it is prevented from running later
-//	POST /cancel  like /again, but interrupts the pipeline first; earlier versions treat it as /again
+//	POST /run     runs a list of SQL requests, at most once per request number
+//	POST /again   returns the outcome of a request after a broken connection;
+//	              a request that has not arrived yet is barred from running
+//	POST /cancel  interrupts a request and returns its outcome like /again;
+//	              earlier versions skip the interruption
 //	GET  /keeps   reports whether a commit is part of this primary's history
 //
 // The primary sends the response body first and then waits for a quorum. It reports a failed wait in an HTTP
 // trailer. The forwarding node thus knows the commit's position even if the primary dies while waiting.
 //
-// A body longer than [worker.MaxChunk] is handled differently. The forwarding node passes it on as it arrives,
-// so the client would see success before the trailer could report a failure. For such a body, the primary waits
-// for the quorum first and then sets the Lsnode-Confirmed header. Earlier versions neither send nor read that
-// header.
+// A body longer than [worker.MaxChunk] is streamed straight through to the client, so a trailer would come too
+// late. For such a body, the primary waits for the quorum first and sets the Lsnode-Confirmed header. Earlier
+// versions neither send nor read that header.
 const Protocol = "lsnode-sql/1"
 
 // HTTP headers used between nodes.
 const (
 	headerAt     = "Lsnode-At"     // position to report to the client, encoded as a bookmark
 	headerLength = "Lsnode-Length" // length of the body
-	// headerCommitted is set on a response if the forwarded SQL committed a transaction. Whether that commit is
-	// durable is reported separately: by headerConfirmed, or else by the HTTP trailer.
+	// headerCommitted is set on a response if the forwarded SQL committed a transaction. It does not imply that
+	// the commit is durable yet.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
-	// headerConfirmed is set on a response if its commit is already durable, so that the receiver need not wait
-	// for an HTTP trailer.
+	// headerConfirmed is set if a commit was already durable when its response was sent. Without this header,
+	// the receiver must check the HTTP trailer for a failure.
 	headerConfirmed = "Lsnode-Confirmed"
 	headerRows      = "Lsnode-Rows" // The body is a cursor's rows or a dump, streamed as it is produced.
 	headerCode      = "Lsnode-Code" // error code of a request that had no effect
@@ -58,9 +58,8 @@ const (
 	drainTimeout = 2 * time.Second
 	// interruptWait is the timeout for asking another node to cancel a forwarded request.
 	interruptWait = time.Second
-	// stallTimeout limits how long a forwarding node may pause while it reads a streamed response. That node
-	// reads only as fast as its own client does. The limit therefore exceeds the time for which the HTTP API
-	// tolerates a stalled client.
+	// stallTimeout is how long another node may stop reading a streamed response. It exceeds the HTTP API's
+	// timeout for stalled clients, because that node reads at its client's pace.
 	stallTimeout = time.Minute
 	// livenessInterval is how often to check that the target of a forwarded request is still alive.
 	livenessInterval = 100 * time.Millisecond
@@ -134,12 +133,11 @@ func (s *Service) cancel(number string) {
 	}
 }
 
-// runOnce keeps a forwarded request from taking effect twice. The first call with a request number calls the
-// run callback. Later calls with that number wait for the first and return its outcome. If a request succeeds
-// without committing, its number is forgotten, because repeating it is harmless.
+// runOnce keeps a forwarded request from taking effect twice. Calls with the same request number share one
+// outcome. A request that succeeds without committing is forgotten, because repeating it is harmless.
 //
-// With a nil callback, runOnce only looks up the outcome. For an unknown number it returns errRefused and
-// remembers that result, so the request does not run if it arrives late.
+// After a broken connection, the sender asks only for the outcome, and the callback is nil. If the request has
+// not arrived by then, it is refused, now and when it arrives.
 func (s *Service) runOnce(number string, run func(context.Context) (*outcome, error)) (*outcome, error) {
 	// The request must outlive its connection, because the sender may reconnect and ask for the result.
 	ctx := context.Background()
@@ -169,8 +167,7 @@ func (s *Service) runOnce(number string, run func(context.Context) (*outcome, er
 	switch {
 	case err != nil || out.rows == nil:
 		h.out, h.err = out, err
-	// The response is streamed, so this node keeps no copy. If the forwarding node reconnects and asks for it
-	// again, report that it is gone.
+	// A streamed response is not stored, so a repeated request for it gets an error.
 	case !repeatable:
 		h.err = errResponseGone
 	}
@@ -223,8 +220,8 @@ func writeOutcome(w http.ResponseWriter, r *http.Request, out *outcome, err erro
 	}
 }
 
-// writeStreamed responds to a forwarded request by streaming the result from the SQL worker process. If the
-// request committed, it first waits until the commit is durable.
+// writeStreamed streams an SQL result to the node that forwarded the request. It sends nothing until any commit
+// is durable.
 func writeStreamed(w http.ResponseWriter, r *http.Request, out *outcome) {
 	defer out.discard()
 	if out.confirm != nil {
@@ -287,9 +284,8 @@ func (s *Service) forward(ctx context.Context, node string, q api.SQLRequest, op
 		}
 		time.Sleep(pollInterval)
 	}
-	// If the outcome is still unknown, the request may be running on the other node with no client waiting for
-	// it, because the client has disconnected, its token was revoked, or the connection between the nodes broke.
-	// Cancel the request there, so that it releases the write lock.
+	// The request may still be running on the other node, although no client is waiting for it. Cancel it
+	// there, so that it releases the write lock.
 	if errors.Is(err, errBroken) && !errors.Is(err, errUnsent) {
 		go s.interrupt(ctx, node, v) // The goroutine ends within interruptWait.
 	}

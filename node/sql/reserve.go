@@ -16,15 +16,13 @@ const (
 	smallRequest = 16 << 10
 	// bytesPerValue is the approximate memory that one JSON value needs once it is decoded.
 	bytesPerValue = 64
-	// decodingBudget limits the estimated memory, in bytes, that the SQL worker uses to decode concurrent large
-	// requests. A request that needs more reserves the whole budget. Requests that continue a transaction are
-	// not counted.
+	// decodingBudget is the memory, in bytes, available for decoding large SQL requests concurrently. A request
+	// that exceeds it on its own waits for the whole budget. Requests that continue a transaction are exempt.
 	decodingBudget = 64 << 20
 )
 
-// decodingCost estimates the memory, in bytes, needed to decode a request. It returns 0 for a small request. It
-// returns an error if the decoded JSON values would exceed the given memory limit. A limit below decodingBudget
-// is raised to that value.
+// decodingCost estimates the bytes of memory needed to decode a request, or returns 0 for a small one. It
+// rejects a request whose JSON values would exceed both the given limit and [decodingBudget].
 func decodingCost(body []byte, memory int64) (int64, error) {
 	if len(body) <= smallRequest {
 		return 0, nil
@@ -37,9 +35,10 @@ func decodingCost(body []byte, memory int64) (int64, error) {
 	return 2*int64(len(body)) + values*bytesPerValue, nil
 }
 
-// reserve sets aside the memory that the SQL worker process needs to decode a large request. It waits up to
-// primaryTimeout for that memory. A request that continues an open transaction reserves nothing and does not
-// wait, because the running requests may be waiting for that transaction's lock.
+// reserve waits a limited time for the memory needed to decode a large SQL request.
+//
+// A request that continues a transaction skips this, to avoid a deadlock: the requests that hold the memory may
+// be waiting for that transaction's lock.
 func (s *Service) reserve(ctx context.Context, pipeline []byte, open bool) (release func(), err error) {
 	cost, err := decodingCost(pipeline, s.Config.SQLMemory)
 	if cost == 0 || open {

@@ -9,8 +9,8 @@ const (
 	// outcomeRetention is the minimum time for which a forwarded request is remembered if it committed or failed,
 	// so that the sender can ask again after a broken connection. A sender asks for at most primaryTimeout.
 	outcomeRetention = time.Minute
-	// maxRetainedBytes limits the memory of the responses that are kept for senders that reconnect. Beyond it,
-	// the oldest responses are dropped, and only their request numbers are remembered.
+	// maxRetainedBytes limits the memory for responses that are kept in case a forwarding node reconnects. The
+	// oldest responses are dropped first, but their request numbers stay, so that nothing runs twice.
 	maxRetainedBytes = 8 << 20
 	// outcomeOverhead is the approximate memory of a retained response, apart from its body.
 	outcomeOverhead = 1 << 10

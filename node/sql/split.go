@@ -23,12 +23,10 @@ type rawPipeline struct {
 // endsTransaction matches the usual spellings of a statement that ends a transaction.
 var endsTransaction = regexp.MustCompile(`(?i)^\s*(COMMIT|END|ROLLBACK)(\s+TRANSACTION)?[\s;]*$`)
 
-// splitAfterTransaction divides a pipeline (a client's list of SQL requests) after the first request that is a
-// COMMIT or ROLLBACK. It returns false if there is no such request, or if no other follows it.
+// splitAfterTransaction splits a list of SQL requests after the first standalone COMMIT or ROLLBACK. It returns
+// false if there is none, or if nothing follows it.
 //
-// A read-only transaction on a follower must be continued there, but a write that follows it must run on the
-// primary. A client's requests behave the same whether they arrive in one pipeline or in two, so each part can
-// be routed separately. A batch is never divided, because its steps can depend on each other.
+// This lets a read-only transaction finish on a follower, while a subsequent write runs on the primary.
 func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 	if json.Unmarshal(body, &first) != nil {
 		return first, second, false
@@ -50,10 +48,10 @@ func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 // doFunc runs a request, like [Service.Do].
 type doFunc func(context.Context, api.SQLRequest) (api.SQLAnswer, error)
 
-// doInParts runs a client's list of SQL requests that has been divided in two, so that each part can run on a
-// different node. The parts run in order, in the same client session. The client gets one streamed response
-// with the results of both. A large response to the first part is not read to its end until the second part has
-// run.
+// doInParts runs two halves of a client's list of SQL requests in order, in one session but possibly on
+// different nodes. It joins their results into one streamed response.
+//
+// The second half runs before a large result of the first has been fully read.
 func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second rawPipeline) (none api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(first); err != nil {
 		return none, badRequest(err)
@@ -66,9 +64,8 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	if err != nil {
 		return none, err
 	}
-	// The client's requests are being run in two parts. The second part must continue the same SQL session, so
-	// give it the session token that the first part returned. If there is no token, the session has been
-	// closed, so fail.
+	// Continue the same SQL session by passing on the session token from the first response. A missing token
+	// means that the session was closed.
 	if second.Baton = start.baton; start.baton == "" {
 		return none, errors.Join(errors.New("the stream was closed before the end of the pipeline"), start.Close())
 	}
@@ -89,9 +86,8 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	return after, nil
 }
 
-// doSecond runs the second part of a split pipeline. If that part is rejected, doSecond reports the rejection
-// as the result of each of its requests. Returning an error would wrongly suggest that the first part did not
-// run either.
+// doSecond runs the rest of a client's SQL requests after the first ones have already run. It reports a
+// rejection inside the response, because an error would wrongly suggest that nothing ran.
 func doSecond(ctx context.Context, do doFunc, q api.SQLRequest, second rawPipeline) (a api.SQLAnswer, err error) {
 	if q.Pipeline, err = json.Marshal(second); err != nil {
 		return a, err
@@ -161,8 +157,7 @@ func (w withoutEnd) Read(p []byte) (int, error) {
 	return w.in.Discard(copy(p, text[:len(text)-len(resultsEnd)]))
 }
 
-// joinedResults reads as a single response to a client whose SQL requests were run in two parts. Closing it
-// closes the responses to both parts.
+// joinedResults combines two SQL responses into one. Closing it closes both.
 type joinedResults struct {
 	io.Reader
 	first, second io.Closer

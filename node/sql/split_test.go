@@ -37,8 +37,8 @@ func TestSplitAfterTransaction(t *testing.T) {
 	}
 }
 
-// A list of SQL requests that is split after its COMMIT and run in two parts gets one combined response. The
-// first part's response is streamed, and the second part either succeeds or is rejected.
+// SQL requests can be run in two halves, so that each half can use a different node. The client gets one
+// combined response, even if the second half is rejected.
 func TestDoInParts(t *testing.T) {
 	long := strings.Repeat("]}", 10000)
 	for _, rejected := range []bool{false, true} {

@@ -47,12 +47,13 @@ const (
 	maxReadIdle = time.Minute
 )
 
-// Host is the node in which the SQL service runs. The service calls it to wait until commits are durable.
+// Host is the node in which the SQL service runs. Its methods wait until commits are durable:
+//   - Sync: until a quorum has all of a database's commits so far.
+//   - Confirm: until a quorum has a commit that the caller has just made.
+//   - Archived: until the archive has all commits so far.
 //
-// Sync waits until a quorum has all of a database's commits so far. Archived waits until the archive has them.
-//
-// Confirm waits until a quorum has a commit that the caller has just made. It fails if a failover may have lost
-// that commit. To detect such a failover, it needs a [dbfile.Clock] reading from before the commit.
+// Confirm takes a [dbfile.Clock] time from before the commit, and fails if a failover since that time may have
+// lost the commit.
 type Host interface {
 	Sync(ctx context.Context, database string) (api.Synced, error)
 	Confirm(ctx context.Context, database string, begun int64) (bookmark string, err error)
@@ -71,8 +72,8 @@ type Service struct {
 	counters  map[string]prometheus.Counter // request metric by result
 
 	largeRequests *semaphore.Weighted // limits the memory that the worker needs to decode requests
-	// writing counts the requests that are running on this node with permission to write. A request that
-	// commits is counted until it has looked up its commit's position.
+	// The writing field counts running requests that may write on this node. A primary that steps down waits
+	// briefly for it to reach zero.
 	writing atomic.Int64
 
 	mu           sync.Mutex
@@ -143,8 +144,8 @@ func (s *Service) Do(ctx context.Context, q api.SQLRequest) (none api.SQLAnswer,
 	return s.do(ctx, q, summary)
 }
 
-// doPart runs one half of a client's list of SQL requests. Do splits such a list when it ends a read-only
-// transaction on a follower and then writes. doPart does not split its half again.
+// doPart runs one half of a list of SQL requests that was split between two nodes. Unlike [Service.Do], it
+// never splits its input.
 func (s *Service) doPart(ctx context.Context, q api.SQLRequest) (api.SQLAnswer, error) {
 	return s.do(ctx, q, fastjson.Summarize(q.Pipeline))
 }
@@ -176,7 +177,9 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
 	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		answer.Open = summary.Baton // A streamed cursor leaves the transaction open under the same baton.
+		// Streaming rows does not change the session token, so the open transaction keeps the token that the
+		// client sent.
+		answer.Open = summary.Baton
 	}
 	return answer, nil
 }
@@ -204,8 +207,8 @@ func badRequest(err error) error {
 // fail returns a response in which every request of q's pipeline failed with e.
 func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, err error) {
 	p, err := hrana.FormPipeline.Read(q.Pipeline)
-	// The request body is malformed, so none of its SQL can have run. Report a bad request rather than the
-	// error e.
+	// A malformed request cannot have run. Report it as a bad request, rather than as a lost or uncertain
+	// commit.
 	if err != nil {
 		s.count(resultRefused)
 		return none, badRequest(err)
@@ -216,19 +219,13 @@ func (s *Service) fail(q api.SQLRequest, e *hrana.Error) (none api.SQLAnswer, er
 	return api.SQLAnswer{Body: body}, err
 }
 
-// route picks a node and runs the request there. A node may refuse a request without running it, and route then
-// tries the next candidate.
+// route picks a node and runs the request there. After an error other than [api.SQLError], the request may or
+// may not have taken effect.
 //
-// If the client's session token names a live node, the candidates are:
-//   - that node
-//   - the primary, with retries
+// A session that is tied to a live node goes to that node. Otherwise, likely writes go to the primary, and
+// reads stay here if this replica is recent enough.
 //
-// Otherwise they are:
-//   - a remote primary, if the SQL appears to write and the client has write permission
-//   - this node, if its replica has every commit that the client has seen
-//   - the primary, with retries
-//
-// After an error other than [api.SQLError], the request may or may not have taken effect.
+// If those choices refuse the request, route keeps trying the current primary.
 func (s *Service) route(ctx context.Context, q api.SQLRequest, p fastjson.Summary) (*outcome, error) {
 	self, baton := s.Cluster.Self(), hrana.ParseBaton(p.Baton)
 	run := func(node string) (*outcome, error) {
@@ -292,14 +289,14 @@ func atPrimary[T any](ctx context.Context, s *Service, do func(primary string) (
 	}
 }
 
-// caughtUp reports whether the local replica has every commit that the client has seen, as given by q.Seen
-// and txid. It waits up to catchUpTimeout for them.
+// caughtUp waits briefly for the local replica to have every commit that the client has seen, and reports
+// whether it does. A client can name a position, a transaction ID, or both; the replica must reach each.
 func (s *Service) caughtUp(ctx context.Context, q api.SQLRequest, txid uint64) bool {
 	d := s.Databases.Known(q.Database)
 	if d == nil {
 		return false
 	}
-	// Fast path: the client has named no commit to wait for, so any replica with a known position will do.
+	// The client has named no commit to wait for, so any initialized replica will do.
 	if q.Seen.IsZero() && txid == 0 {
 		shown, _ := d.Progress.Position()
 		return !shown.IsZero()

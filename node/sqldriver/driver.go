@@ -40,8 +40,8 @@ type wrapped struct {
 	driver.Driver
 	wait   func(context.Context) error
 	opened atomic.Int64 // number of connections opened so far
-	// staleUpTo marks the oldest connections for disposal: those among the first staleUpTo opened. A connection
-	// that was used while this node was a follower stays read-only even after the node becomes primary.
+	// staleUpTo is the number of the newest connection that must be discarded; connections are numbered as they
+	// are opened. A connection used on a follower stays read-only even after the node becomes primary.
 	staleUpTo atomic.Int64
 }
 
@@ -68,13 +68,11 @@ type conn struct {
 // Unwrap returns the driver's own connection.
 func (c *conn) Unwrap() driver.Conn { return c.Conn }
 
-// checkReadOnly handles SQLite's read-only error, and returns other errors unchanged.
+// checkReadOnly makes database/sql retry on another connection if this one may be stuck read-only. That happens
+// to connections that were used before the node became primary.
 //
-// A connection that has read the database while it was fenced (closed to writes) stays read-only, even after
-// the node becomes primary. So a read-only error on a previously used connection marks all existing
-// connections as stale. Outside a transaction, checkReadOnly then returns [driver.ErrBadConn], so that
-// database/sql retries on another connection. On a new connection the error reflects the current state and is
-// returned as is.
+// It returns the error unchanged inside a transaction, on a fresh connection, or if it is not SQLite's
+// read-only error.
 func (c *conn) checkReadOnly(err error) error {
 	used := c.used
 	c.used = true
@@ -84,8 +82,11 @@ func (c *conn) checkReadOnly(err error) error {
 	return err
 }
 
-// markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection as stale. If
-// the connection was used before the failed statement, it marks all existing connections.
+// markIfReadOnly reports whether err is SQLite's read-only error, and if so marks the connection to be
+// discarded.
+//
+// A previously used connection may be read-only just because it predates the node's promotion. Its siblings
+// would be too, so they are all marked.
 func (c *conn) markIfReadOnly(err error, used bool) bool {
 	if err == nil || !strings.Contains(err.Error(), "readonly database") {
 		return false

@@ -162,8 +162,8 @@ func (failedRows) Columns() []string           { return []string{"x"} }
 func (failedRows) Close() error                { return nil }
 func (r failedRows) Next([]driver.Value) error { return r.err }
 
-// A read-only error that appears while rows are read also discards the connection. The failed statement does
-// not wait for durability.
+// A write can fail as read-only while its rows are being read. The driver then discards the connection, and
+// does not wait for replication.
 func TestReadOnlyErrorFromRows(t *testing.T) {
 	const query = "INSERT INTO t VALUES(1) RETURNING x"
 	for _, inTx := range []bool{false, true} {
@@ -194,7 +194,7 @@ func TestReadOnlyErrorFromRows(t *testing.T) {
 	}
 }
 
-// The wrapper around the rows of a possible write passes on the driver's column types.
+// Column types are available for the rows of INSERT … RETURNING, although the driver wraps those rows.
 func TestColumnTypes(t *testing.T) {
 	db := sql.OpenDB(connector{Wrap(&sqlite3.SQLiteDriver{}, nil), filepath.Join(t.TempDir(), "app.db")})
 	defer db.Close()

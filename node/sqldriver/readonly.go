@@ -15,9 +15,8 @@ var reportingPragmas = []string{
 	"QUICK_CHECK", "TABLE_INFO", "TABLE_LIST", "TABLE_XINFO",
 }
 
-// connectionPragmas lists the pragmas that are not treated as commits, because they change settings or run
-// checkpoints rather than change rows. Applications run them on followers too, where waiting for a commit
-// would fail.
+// connectionPragmas lists pragmas that change no rows, so the driver does not wait for replication after them.
+// Such a wait would fail on a follower.
 var connectionPragmas = []string{
 	"ANALYSIS_LIMIT", "AUTOMATIC_INDEX", "BUSY_TIMEOUT", "CACHE_SIZE", "CACHE_SPILL", "CASE_SENSITIVE_LIKE",
 	"CELL_SIZE_CHECK", "CHECKPOINT_FULLFSYNC", "DEFER_FOREIGN_KEYS", "FOREIGN_KEYS", "FULLFSYNC", "HARD_HEAP_LIMIT",

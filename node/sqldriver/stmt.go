@@ -60,10 +60,13 @@ func (c *conn) rows(ctx context.Context, query string, r driver.Rows, err error)
 // rows wraps the result of a statement that may write, such as INSERT … RETURNING.
 type rows struct {
 	driver.Rows
-	c       *conn
-	ctx     context.Context
-	used    bool // an earlier statement ran on the connection
-	commits bool // the statement commits when it ends, and has not ended or been rejected yet
+	c   *conn
+	ctx context.Context
+	// The used field is true if this is not the connection's first statement. A read-only error may then be
+	// left over from before the node became primary.
+	used bool
+	// The commits field is true if finishing these rows will commit the statement.
+	commits bool
 }
 
 // Next implements [driver.Rows]. After the last row it waits for the commit to become durable.
@@ -74,7 +77,8 @@ func (r *rows) Next(dest []driver.Value) error {
 			return err
 		}
 	} else if r.c.markIfReadOnly(err, r.used) {
-		// Return the error as is, because database/sql does not retry a query once it has the rows.
+		// The write was rejected, so there is no commit to wait for. It is too late for database/sql to retry
+		// the query.
 		r.commits = false
 	}
 	return err

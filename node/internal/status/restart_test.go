@@ -7,9 +7,10 @@ import (
 	"github.com/lsnode/lsnode/node/events"
 )
 
-// After a restart, Raft replays its log, and the node must not announce those old changes as new events. It
-// must still announce a restart of its guard process during the replay. It must also announce changes of
-// primary that happened while it was down or after the replay.
+// After a restart, old changes that Raft replays from its log produce no events.
+//
+// Real news is still reported: a restart of the watchdog process, and any change of primary that the node has
+// not announced yet.
 func TestRestartReplaysNoEvents(t *testing.T) {
 	empty := view{replaying: true, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive}}
 	early := baseView()

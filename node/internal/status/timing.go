@@ -34,8 +34,8 @@ func TimingChange(c state.TimingChange) api.TimingChange {
 		Cause: string(c.Cause), Reason: c.Reason}
 }
 
-// timingEvents returns an event for each change of the timing level (the preset for lease and election
-// timeouts) that is recorded in v but not in the previous view.
+// timingEvents compares two snapshots of the cluster's state, and returns an event for each new adjustment of
+// the lease and election timeouts.
 func (v view) timingEvents(was view) (all []events.Event) {
 	var seen uint64
 	if n := len(was.timing); n > 0 {

@@ -63,8 +63,8 @@ func (v view) newest() termView {
 	return v.terms[len(v.terms)-1]
 }
 
-// since returns the events for the changes from the previous view to v, with membership changes first. If
-// the previous view is nil, it returns only an event for the current primary, if there is one.
+// The since method compares two snapshots of the cluster's state and returns an event for each change,
+// membership changes first. Without a previous snapshot, it reports only the current primary, if any.
 func (v view) since(was *view) []events.Event {
 	if was == nil {
 		last := v.newest()
@@ -132,12 +132,10 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node still owes a warning about its guard, the watchdog process. The
-// warning says that the guard made the databases read-only too late, which may have happened while the node was
-// down.
+// lateGuardUnreported reports whether the node has yet to warn that its watchdog process was too slow to block
+// writes. That may have happened while the node was down.
 //
-// The warning is owed if it is missing from the stored events. Old events are discarded, however, so its
-// absence counts only if the stored events reach back to before the incident.
+// If the stored events do not reach back to the incident, it assumes that the warning was issued.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {

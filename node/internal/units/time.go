@@ -77,8 +77,8 @@ var (
 	compact = regexp.MustCompile(`^(\d{4})(\d\d)(\d\d)[Tt](\d\d)(\d\d)(\d\d)`)
 	// yearLast matches the formats of date(1) and git, in which the year follows the time of day.
 	yearLast = regexp.MustCompile(`^([A-Za-z]{3} \d{1,2}) (\d.*) (\d{4})( \S+)?$`)
-	// parts splits a text into the date, the time of day and the zone. The date of an access log, such as
-	// 26/Dec/2026, is followed by a colon.
+	// The parts pattern splits a timestamp into date, time of day and zone. It also accepts the style of web
+	// server logs, such as 26/Dec/2026:14:30:00.
 	parts = regexp.MustCompile(`^(\d+/[A-Za-z]+/\d+:|.*?\d[Tt_]|.*? |)(\d{1,2}:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[AaPp][Mm]\b)?) ?(.*)$`)
 )
 
@@ -169,9 +169,8 @@ var (
 
 // parseZone returns the time zone that text names, or the local zone if text is empty.
 //
-// An abbreviation such as CST is ambiguous, so it is accepted only as a name for the local zone. parseZone then
-// returns the local zone and the abbreviation. The caller must check that the two match at the time in
-// question.
+// An abbreviation such as CST is ambiguous, so parseZone assumes the local zone and returns the abbreviation
+// too. The caller must check that the local zone uses it on the date being parsed.
 func parseZone(text string, local *time.Location) (_ *time.Location, abbreviated string, _ error) {
 	upper := strings.ToUpper(text)
 	if m := offset.FindStringSubmatch(upper); m != nil {

@@ -14,14 +14,13 @@ import (
 type Baton struct {
 	Node   string // ID of the node on which the stream should continue; empty if any node will do
 	Stream string // random stream ID
-	// Transaction is set if the client has an open transaction. If the node aborts or loses that transaction,
-	// it stays set until the client acknowledges the loss, usually with ROLLBACK.
+	// Transaction is set while the client has a transaction to end. An aborted transaction counts too, so that
+	// its remaining statements fail instead of committing individually.
 	Transaction bool
 	ReadOnly    bool // the transaction was started with BEGIN READONLY
 	NoKeys      bool // the client has turned PRAGMA foreign_keys off
-	// State holds connection state, such as pragmas and the last inserted row ID, in a format that only the SQL
-	// engine interprets. It is encoded last, so that older lsnode versions accept the baton and just see a
-	// longer stream ID.
+	// State holds opaque connection state for the SQL engine, such as pragmas and the last row ID. It comes
+	// last in the encoded token, so that older versions can still parse the token.
 	State string
 }
 
@@ -49,7 +48,7 @@ func (b Baton) String() string {
 	return text
 }
 
-// ParseBaton decodes a baton. It does not validate the text, and leaves missing parts empty.
+// ParseBaton decodes a client's SQL session token. It does not validate the text; missing fields stay empty.
 func ParseBaton(text string) Baton {
 	flags, rest, _ := strings.Cut(text, ".")
 	node, rest, _ := strings.Cut(rest, ".")

@@ -5,8 +5,7 @@ import "encoding/json"
 // Form is the wire format of a request and its response.
 type Form string
 
-// The supported forms. A request in any form is converted to a pipeline. Except for a dump, the pipeline's
-// response is then converted back to that form.
+// These are the supported wire formats for SQL requests. Internally, each request is converted to a [Pipeline].
 const (
 	FormPipeline   Form = ""
 	FormCursor     Form = "cursor"

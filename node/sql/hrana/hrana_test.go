@@ -82,9 +82,8 @@ func TestBaton(t *testing.T) {
 	}
 }
 
-// TestIndexInText checks that user data is not mistaken for a placeholder. The node fills in a response's
-// transaction ID by a search and replace on the encoded JSON. A column name or value that contains the same
-// text must stay unchanged.
+// TestIndexInText checks that filling in a response's transaction ID does not corrupt user data. The ID
+// replaces a placeholder in the JSON, and a column name or value may look just like that placeholder.
 func TestIndexInText(t *testing.T) {
 	text := `"replication_index":"@"`
 	body, err := json.Marshal(StmtResult{Cols: []Col{{Name: text}}, Rows: [][]Value{{ValueOf(text)}}, Index: Unset})

@@ -140,18 +140,16 @@ func (e *Error) Error() string { return e.Message }
 // number or string.
 type Index string
 
-// unset is the JSON text of a replication_index field that holds the placeholder "@". The node searches encoded
-// responses for this text to fill in the transaction ID. The search cannot match user data, because quotation
-// marks inside JSON strings are escaped.
+// unset is the JSON placeholder that the node replaces with a transaction ID in an encoded SQL response. It
+// cannot match user data, because quotation marks inside JSON strings are escaped.
 const unset = `"replication_index":"@"`
 
-// Unset is the placeholder that the SQL worker process uses as a result's replication index, because the worker
-// does not know the transaction ID. The node fills in that ID using [IndexText].
+// Unset is a placeholder for the transaction ID in an SQL result. The process that runs the SQL does not know
+// the ID, so the node fills it in later.
 const Unset Index = "@"
 
-// IndexText returns the arguments for a search and replace that puts txid into an encoded response. The SQL
-// worker process does not know the transaction ID, so it writes the placeholder "replication_index":"@".
-// IndexText returns that placeholder, and the same text with txid in place of the @.
+// IndexText returns a search string and its replacement. Applying them to an encoded SQL response fills in the
+// transaction ID where the response has a placeholder.
 func IndexText(txid uint64) (was, is []byte) {
 	is = append(make([]byte, 0, 48), `"replication_index":"`...)
 	return []byte(unset), append(strconv.AppendUint(is, txid, 10), '"')
@@ -190,8 +188,8 @@ func (p *Pipeline) Seen() (newest uint64) {
 // begins matches SQL that may open a transaction.
 var begins = regexp.MustCompile(`(?i)\b(BEGIN|SAVEPOINT)\b`)
 
-// inTransaction reports whether the client may believe that a transaction is open after the pipeline. That is
-// the case if a transaction was open before, or if any of the pipeline's SQL contains BEGIN or SAVEPOINT.
+// inTransaction reports whether these SQL requests might leave a transaction open. It errs toward true: an
+// already open transaction counts, as does any mention of BEGIN or SAVEPOINT.
 func (p *Pipeline) inTransaction() bool {
 	open := ParseBaton(p.Baton).Transaction
 	text := func(sql *string) { open = open || sql != nil && begins.MatchString(*sql) }
@@ -209,9 +207,10 @@ func (p *Pipeline) inTransaction() bool {
 	return open
 }
 
-// Failed returns a response in which every request failed with e. If the client may be in a transaction, the
-// session token in the response is marked as having one open. The next node to see the token treats that
-// transaction as lost, and rejects statements until the client sends ROLLBACK.
+// Failed returns a response in which every request failed with e.
+//
+// If the client may be in a transaction, the new session token makes later statements fail until ROLLBACK. This
+// keeps the rest of the transaction from committing on its own.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)

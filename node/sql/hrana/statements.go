@@ -11,9 +11,8 @@ import (
 // {"statements": [SQL, {"q": SQL, "params": VALUES}]}, where VALUES is an array or an object keyed by name.
 // Each request gets its own connection. The response is an array with a result or an error for each statement.
 //
-// For a request that comes directly from a client, package api uses only the decoder in this file. It runs the
-// statements as a batch that stops at the first error, and builds the response itself. The response encoder in
-// this file serves nodes with an earlier lsnode version, which forward such requests unconverted.
+// The response encoder here is only for requests forwarded by earlier versions of lsnode. For direct clients,
+// package api builds the response itself.
 
 // readStatements converts a request in libSQL's older HTTP protocol, {"statements": […]}, to a [Pipeline].
 func readStatements(body []byte) (*Pipeline, error) {
