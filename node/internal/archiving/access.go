@@ -7,17 +7,16 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// access is the result of this node's attempt, as primary, to open an archive destination for writing.
-// While no database has anything to upload, it is the only evidence that the store accepts this node's
-// credentials.
+// The access type records whether the primary could open an archive destination for writing. It determines the
+// destination's reported health while there is nothing to upload.
 type access struct {
 	epoch uint64
 	err   error
 }
 
-// verdict returns an archive destination's state, "ok" or "failing", from the result of the last attempt to
-// open it for writing. The state is "unknown" if no attempt is recorded (the receiver is nil), or if the
-// attempt was made in another epoch.
+// The verdict method reports an archive destination as "ok" or "failing", depending on whether it could be
+// opened for writing. The state is "unknown" if no attempt is recorded for the given epoch. The receiver may be
+// nil.
 func (a *access) verdict(epoch uint64) verdict {
 	switch {
 	case a == nil || a.epoch != epoch:
@@ -31,8 +30,7 @@ func (a *access) verdict(epoch uint64) verdict {
 // storeForEpoch opens an archive destination for writing while this node is primary in the given epoch. On
 // success, it marks the destination as accessible in the node's status.
 //
-// A failure leaves the status unchanged. Not every caller retries, so a recorded failure could stay visible
-// long after the problem is gone.
+// It does not record failures. Only a later success would clear one, and not every caller retries.
 func (a *Archives) storeForEpoch(ctx context.Context, dest *destination, epoch uint64) (store.Store, error) {
 	st, err := dest.writableStore(ctx)
 	if err == nil {

@@ -15,12 +15,11 @@ type Archives struct {
 	*role.Roles
 	encryptionKeys *sealed.Keys // nil if the archive is not encrypted
 
-	// EpochFloor is the highest epoch floor that this node knows of. An epoch floor locks old nodes out of the
-	// archive after the cluster has been restored from it. A cluster that started below the floor may not
-	// write.
+	// EpochFloor is the epoch that separates a cluster restored from the archive from its predecessor. The
+	// archive stores this number to lock out the predecessor's nodes.
 	//
-	// Each archive destination stores a floor, but a destination that was unreachable during the restore has an
-	// outdated one. The primary uses EpochFloor to bring it up to date.
+	// The node keeps the highest known value here, so that it can update archive destinations that were
+	// unreachable during the restore.
 	EpochFloor HighWaterMark
 
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
@@ -31,8 +30,8 @@ type Archives struct {
 	proofErr  atomic.Pointer[string]
 	startedAt time.Time
 
-	// accesses holds, for each destination, the last recorded result of opening it for writing as primary. An
-	// entry is nil until a result is recorded.
+	// The accesses slice has one entry per archive destination, which says whether this node could open it for
+	// writing. An entry is nil until a result is recorded.
 	accesses        []atomic.Pointer[access]
 	primaryVerdicts atomic.Pointer[verdicts] // The archive state that the primary last reported to this node, or nil.
 	// verdictCache is used while this node is primary. It caches the archive health report that followers poll
@@ -52,8 +51,8 @@ func NewArchives(r *role.Roles, encryptionKeys *sealed.Keys) *Archives {
 // the archive by reading a database from it at the primary's request.
 func (a *Archives) Close() { a.testRestores.Close() }
 
-// ProofError returns why the last attempt to record a new cluster token as valid in the archive failed, or ""
-// if it did not fail.
+// ProofError returns why a token rotation's last attempt to update the archive failed, or "" if it did not
+// fail.
 func (a *Archives) ProofError() string {
 	if why := a.proofErr.Load(); why != nil {
 		return *why

@@ -56,13 +56,11 @@ func (b *Bootstrap) createCluster(ctx context.Context) error {
 	return b.Cluster.Bootstrap(ctx, origin)
 }
 
-// Origin determines the initial state of a new cluster and restores its databases from the archive. If no
-// cluster owns the archive, Origin records the new cluster as its owner. It takes over another cluster's
-// archive only with --adopt-archive.
+// The Origin method prepares the initial state of a new cluster by restoring its databases from the archive. It
+// also makes the cluster the archive's owner. Taking over another cluster's archive requires --adopt-archive.
 //
-// Origin can be repeated after a crash at any point. A cluster proves that it owns an archive with its secret
-// token, so Origin saves the token before it records the owner. A retry skips the databases that are already
-// restored.
+// The call can be repeated after a crash at any point. The cluster token is saved first, because a retry needs
+// it to be recognized as the owner. A retry skips the databases that are already restored.
 func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	if b.Config.Archive == "" {
 		return cluster.Origin{}, nil
@@ -107,9 +105,10 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	// The cluster is being restored from its own archive. Nodes from before the restore may still be running,
 	// so stop them from writing to the archive.
 	if ownership.Cluster != "" {
-		// Nodes from before the restore may still be running. Lock them out by recording a much higher minimum
-		// epoch in the archive. Also remember that minimum in memory, so that the primary can later write it to
-		// archive destinations that are unreachable now.
+		// Record in the archive that the restored cluster starts at a much higher epoch. Any surviving node of
+		// the old cluster sees that and stops writing there.
+		//
+		// Also keep the value in memory, for archive destinations that are unreachable now.
 		b.archives.EpochFloor.Raise(state.Beyond(known, b.Cluster.Self()))
 		if err := ownership.Renew(ctx, b.archives.EpochFloor.Load()); err != nil {
 			return cluster.Origin{}, err
@@ -118,9 +117,9 @@ func (b *Bootstrap) Origin(ctx context.Context) (cluster.Origin, error) {
 	return cluster.Origin{ID: id, Epoch: known, Databases: r.names(), Files: r.files()}, nil
 }
 
-// token returns the configured token, else the token in the data directory, else a new one. The caller saves
-// the token before it claims an archive for a new cluster, because a retry after a crash must use the same
-// token.
+// token returns the cluster token for a bootstrap. It prefers the configured token, then one that an earlier
+// attempt saved in the data directory. Otherwise it generates a token, which the caller must save before
+// writing to the archive.
 func (b *Bootstrap) token() (secure.Token, error) {
 	if b.Config.Token != "" {
 		return secure.ParseToken(b.Config.Token)
@@ -138,8 +137,8 @@ func (b *Bootstrap) token() (secure.Token, error) {
 func refuseFenced(ctx context.Context, path string, shared bool) (err error) {
 	db, err := sqlitedb.Open(ctx, path, sqlitedb.Options{Shared: shared})
 	if err != nil {
-		// A database file that is missing or cannot be opened has no read-only mark to check. Reporting such
-		// problems is not this function's job.
+		// A file that is missing or cannot be opened cannot be recognized as a replica. Leave such problems for
+		// other code to report.
 		return nil
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()

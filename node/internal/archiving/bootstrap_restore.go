@@ -54,8 +54,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The archive can act as a voter in the cluster. In that role it stores recent commits in a log, apart from
-	// the regular backups. Include the databases in that log, because a new database may have no backup yet.
+	// A new database may have no backup yet. In a two-host cluster its commits may still be in the archive's
+	// voter log, so take database names from there too.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -104,9 +104,8 @@ func (r *bootstrapRestore) fileName(ctx context.Context, name string, epoch wals
 	return ""
 }
 
-// hasOnlyManifest reports whether archiving of a database began in the given epoch but stopped before any
-// content was uploaded. In that case, each destination that has the database holds only a manifest for that
-// epoch, with no parent epoch. The result is false if a destination cannot be read.
+// hasOnlyManifest reports whether the archive has only metadata for a database, because its first upload never
+// finished. The result is false if a destination cannot be read.
 func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epoch walstream.Epoch) bool {
 	for _, p := range r.sources {
 		st, err := p.Open(ctx)
@@ -174,8 +173,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore point can have a higher epoch than any backup seen so far. This happens if the archive acts
-	// as a voter, because it then also holds commits that are newer than the backups.
+	// The restore may include commits that a two-host cluster stored outside the backups, so its epoch can be
+	// higher than that of any backup.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

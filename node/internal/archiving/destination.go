@@ -41,13 +41,11 @@ type destination struct {
 	epoch uint64
 }
 
-// writableStore returns the destination's store after two checks: this cluster may write to it, and it enforces
-// conditional writes. Even an existing archive needs the second check, because it may have been copied from a
-// different store.
+// writableStore returns the destination's store after checking that this cluster may write to it. It also tests
+// conditional writes, even for an existing archive, which may have been copied from another store.
 //
-// If no cluster owns the destination, this cluster becomes its owner. The exception is a destination where this
-// node has seen an archive before. It may look empty only because it is a directory on an unmounted disk, so
-// writableStore fails.
+// A destination without an owner normally becomes this cluster's. But if this node has seen an archive there
+// before, its disk may just be unmounted, and writableStore fails.
 func (s *destination) writableStore(ctx context.Context) (store.Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,11 +105,10 @@ func (s *destination) writableStoreLocked(ctx context.Context, newDisk bool) (_ 
 	return s.store, nil
 }
 
-// markerPath returns the path of the marker file for the first archive destination. A marker file is a local
-// file that holds a destination's URL. It lets the node remember that the destination had an archive, and so
-// notice if the archive vanishes.
+// markerPath returns the local file in which the node remembers that the first archive destination has held an
+// archive. The file lets the node notice if that archive vanishes.
 //
-// The path has no per-destination suffix, because earlier lsnode versions read only this file.
+// The path must stay the same, because earlier lsnode versions read it.
 func (s *destination) markerPath() string {
 	return filepath.Join(s.archives.Config.DataDir, "archive", "known")
 }
@@ -157,9 +154,8 @@ func (s *destination) writeMarker(st store.Store) error {
 	if s.index > 0 {
 		return durable.Replace(s.extraMarkerPath(st.URL()), []byte(st.URL()))
 	}
-	// The file at markerPath records the first destination's URL and is about to be overwritten. If it holds a
-	// URL already, another destination used to be the first. That destination may still be configured, so copy
-	// its URL to a separate file.
+	// The destinations may have been reordered. Before overwriting the file, save the URL that it holds, so
+	// that the node still notices if the archive at that URL vanishes.
 	if before, err := os.ReadFile(s.markerPath()); err == nil && len(before) > 0 {
 		if err := durable.Replace(s.extraMarkerPath(string(before)), before); err != nil {
 			return err

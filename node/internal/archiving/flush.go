@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// WithArchiver runs a callback with the primary's archiver. It first adds to the transaction log all commits
-// made to the named database before the call. The callback's context is canceled when this node's term as
-// primary ends. op names the operation in errors.
+// WithArchiver runs a callback with the primary's archiver, after making the named database's latest commits
+// available for archiving. The callback's context is canceled when this node stops being primary. op names the
+// operation in errors.
 //
 // WithArchiver fails if this node is not the primary, has no archive, or cannot read the database's commits.
 func (a *Archives) WithArchiver(ctx context.Context, op, name string,
@@ -89,8 +89,8 @@ func (a *Archives) FlushOnShutdown(left time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Ctx, max(finalFlushTimeout, left))
 	defer cancel()
-	// Getting a database's commits into one archive destination may use the whole timeout. Any further
-	// destinations are less important, so they get a separate deadline that may be shorter.
+	// One archived copy matters most. Once a destination has the commits, wait for the other destinations only
+	// until this deadline, which may be earlier.
 	othersCtx, cancelOthers := context.WithTimeout(r.Ctx, finalFlushTimeout)
 	defer cancelOthers()
 	var (

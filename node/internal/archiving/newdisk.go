@@ -68,9 +68,8 @@ func (a *Archives) emptyDestinations(ctx context.Context) (empty []*destination,
 	return empty, errors.Join(slices.DeleteFunc(errs, isEmpty)...)
 }
 
-// initialize starts a new archive in an empty destination whose disk was replaced or wiped. It makes this
-// cluster the destination's owner and then uploads all databases. If the process dies between the two steps,
-// the next primary finds the databases missing and uploads them.
+// initialize starts a new archive on a disk that was replaced or wiped, and has all databases uploaded again.
+// If a crash interrupts the uploads, the next primary completes them.
 func (s *destination) initialize(ctx context.Context, to *archiver.Archiver) error {
 	return to.Reset(ctx, func(ctx context.Context) error {
 		s.mu.Lock()

@@ -8,16 +8,15 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// maxObserveInterval is the longest pause between two checks of whether the cluster's archive has appeared in a
-// configured archive directory.
+// maxObserveInterval is the longest pause between two polls while a node waits for the primary to create the
+// archive in a directory.
 const maxObserveInterval = time.Minute
 
-// ObserveDirectories waits until the cluster's archive appears in each destination that is a directory, and
-// records that in a local marker file. It returns when every marker exists or ctx is canceled.
+// ObserveDirectories polls each archive directory until it holds this cluster's archive, and notes that fact on
+// the local disk. It returns when all are noted or ctx is canceled.
 //
-// The marker protects a follower that is promoted while the archive's disk is not mounted. Without it, the
-// node would take the empty mount point for a new destination and start an archive there. The replicated
-// state cannot serve this purpose, because the same URL may name a different local directory on each host.
+// If the archive's disk is later unmounted, the note keeps this node from starting a new archive in the empty
+// mount point. The note is local because a path can name a different disk on each host.
 func (a *Archives) ObserveDirectories(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, dest := range a.destinations {
@@ -48,8 +47,8 @@ func (s *destination) observe(ctx context.Context) {
 	}
 }
 
-// markIfOwned records in a local file that this node has seen the cluster's archive in st. It returns an error
-// if st does not belong to this cluster.
+// markIfOwned notes on the local disk that the given store holds this cluster's archive, so that the node
+// notices if the archive vanishes. It fails if the store does not belong to this cluster.
 func (s *destination) markIfOwned(ctx context.Context, st store.Store) error {
 	if err := s.archives.checkOwned(ctx, st); err != nil {
 		return err

@@ -17,15 +17,14 @@ import (
 // Ownership describes which cluster owns each destination of the archive. A bootstrap uses it to decide which
 // destinations to claim and which to restore from.
 type Ownership struct {
-	// Cluster is the ID of this node's own cluster, as recorded in the archive. The node recognizes that record
-	// with its secret cluster token. Cluster is "" if no destination has a record that matches the token.
+	// Cluster is the ID of the cluster that owns the archive, if that cluster has the same token as this node.
+	// Otherwise it is "".
 	Cluster string
 	Owned   []DestinationOwner // the readable destinations that have an owner
 
 	opts     OwnershipOptions
 	readable []readableDestination // all readable destinations
-	// silent lists the URLs of destinations that responded at the start of the bootstrap but stopped responding
-	// later.
+	// The silent field lists the archive URLs that were readable at first but have since stopped responding.
 	silent []string
 }
 
@@ -139,8 +138,7 @@ func (p *Ownership) URLs() string {
 // RestoreSources returns the archive destinations from which to restore databases. It omits those that have
 // stopped responding.
 //
-// A destination normally records which cluster wrote it. Without that record its content is of unknown origin,
-// so it is used only if no destination has such a record.
+// If any destination has an owner, it also omits the ownerless ones, whose content is of unknown origin.
 func (p *Ownership) RestoreSources() (all []restore.Place) {
 	for _, at := range p.readable {
 		if !p.isSilent(at) && (!at.unowned || len(p.Owned) == 0) {
@@ -151,9 +149,11 @@ func (p *Ownership) RestoreSources() (all []restore.Place) {
 	return all
 }
 
-// Claim makes the cluster the owner of the readable destinations and returns the cluster's ID. It skips a
-// destination that it cannot write to, as long as the cluster owns another one. If the cluster is new, Claim
-// first calls the save function, which must make the token durable.
+// Claim makes the cluster the owner of the readable archive destinations and returns the cluster's ID. It skips
+// a destination that it cannot write to, as long as the cluster owns another one.
+//
+// A cluster proves its ownership with its token. For a new cluster, Claim therefore first calls the callback,
+// which must save that token to disk.
 func (p *Ownership) Claim(ctx context.Context, save func() error) (id string, err error) {
 	id = p.Cluster
 	if id == "" {
@@ -186,17 +186,17 @@ func (p *Ownership) HighestEpoch() (epoch uint64) {
 	return epoch
 }
 
-// Renew records, in the destinations that the cluster owns, that the restored cluster uses epochs above floor.
-// Nodes that were running before the restore started in a lower epoch, so they can no longer write to those
-// destinations. Renew fails unless it updates at least one of them.
+// Renew locks a restored cluster's former nodes out of the archive, by recording that valid epochs now start
+// above the given floor. It fails unless it updates at least one destination that the cluster owns.
 func (p *Ownership) Renew(ctx context.Context, floor uint64) error {
 	owned := slices.DeleteFunc(slices.Clone(p.readable), func(at readableDestination) bool { return !p.owns(at) })
 	return p.writeAll(owned, func(at readableDestination) error { return at.owner.Renew(ctx, at.store, floor) })
 }
 
-// writeAll calls the write function for each of the given destinations that still responds.
-// It tolerates failures as long as one call succeeds. However, it fails if another process has
-// claimed or changed a destination in the meantime. That process may be bootstrapping too, and two clusters
+// writeAll calls the write function for each given destination that still responds. One success is normally
+// enough.
+//
+// A conflict with another writer is always an error. That writer may be bootstrapping too, and two clusters
 // must not start from one archive.
 func (p *Ownership) writeAll(dests []readableDestination, write func(readableDestination) error) error {
 	var errs []error

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// FindOwnership keeps waiting for an unresponsive destination that may hold the cluster's only data. If another
-// destination belongs to the cluster, it skips the unresponsive one after a short wait and logs a warning.
+// FindOwnership waits for an unresponsive archive destination, which may hold the cluster's only backup. If it
+// finds the cluster's archive in another destination, it soon gives up and logs a warning.
 func TestOwnershipSilentDestination(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		key := []byte(strings.Repeat("k", 32))
@@ -87,7 +87,8 @@ func TestOwnershipDestinationHangsLater(t *testing.T) {
 	})
 }
 
-// Renew fails if it records the epoch floor nowhere. A newly added destination does not count as a success.
+// Renew must fail if it cannot update the archive that the cluster already owns, even if a new, empty
+// destination is writable.
 func TestRenewNeedsOneWrite(t *testing.T) {
 	key := []byte(strings.Repeat("k", 32))
 	stores := map[string]*store.Memory{"owned": store.NewMemory(nil), "new": store.NewMemory(nil)}

@@ -10,12 +10,11 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// withResponsiveSources runs a callback that reads from the archive's destinations. If one of several
-// destinations stops responding, it cancels the callback and runs it again without that destination. The
-// destination stays excluded for the rest of the bootstrap.
+// withResponsiveSources runs a callback that reads from the archive's destinations. If one of several stops
+// responding, that destination is dropped and the callback starts over.
 //
-// It detects an unresponsive destination by polling with small requests. A timeout on the callback would also
-// drop a destination that is merely slow, and that destination may hold the newest commits.
+// Responsiveness is tested with separate small requests, so that a slow download is not mistaken for an outage.
+// The slow destination may hold the newest commits.
 func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context.Context, []restore.Place) error) error {
 	for {
 		sources := p.RestoreSources()
@@ -30,8 +29,8 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 		}()
 		err := read(attempt, sources)
 		cancel()
-		// If an archive destination stopped responding, the read above was canceled. Discard its result even if
-		// it returned no error, because a canceled read may have skipped healthy destinations too.
+		// If a destination stopped responding, start over even if the read reported success. The read was
+		// canceled, so its result may be incomplete.
 		silent := <-watched
 		if len(silent) == 0 {
 			return err
@@ -47,8 +46,7 @@ func (p *Ownership) withResponsiveSources(ctx context.Context, read func(context
 // awaitSilent polls the given archive destinations until some stop responding, and returns their URLs. It
 // returns nil when ctx is done.
 //
-// Each poll has a timeout of [restore.ShortPatience]. The timeout starts only after a destination owned by this
-// cluster has responded, so at least one usable destination remains.
+// It gives up on a destination only if another one responds and belongs to this cluster.
 func (p *Ownership) awaitSilent(ctx context.Context, sources []restore.Place) (urls []string) {
 	for len(urls) == 0 && store.Pause(ctx, restore.NoticeAfter) == nil {
 		_, errs := restore.Query(ctx, restore.Search{Timeout: restore.ShortPatience}, sources,

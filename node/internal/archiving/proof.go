@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// proofTimeout limits one attempt, during a token rotation, to make the archive's destinations accept the
-	// new cluster token. proofRetryInterval is the delay between attempts.
+	// proofTimeout limits one attempt to update the archive's ownership records during a token rotation.
+	// proofRetryInterval is the delay between attempts.
 	proofTimeout       = 30 * time.Second
 	proofRetryInterval = time.Second
 )
 
-// Keys returns the keys with which this cluster proves that it owns an archive, one per cluster token. The
-// first key belongs to the token in use, and is the key with which new destinations are claimed.
+// Keys returns the keys with which this cluster proves that it owns an archive, one per cluster token. The key
+// of the token in use comes first.
 func (a *Archives) Keys() (keys [][]byte) {
 	for _, t := range a.Cluster.Tokens() {
 		keys = append(keys, t.ArchiveKey())
@@ -44,9 +44,8 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 		tick := aligned.After(proofRetryInterval)
 		select {
 		case <-changed:
-			// A change in the cluster state normally triggers the next attempt immediately. After a failure,
-			// wait for the retry interval anyway, so that frequent changes do not flood a failing store with
-			// requests.
+			// After a failure, always wait the full retry interval. Otherwise frequent cluster state changes
+			// would flood a failing store with requests.
 			if err != nil {
 				<-tick
 			}
@@ -63,9 +62,8 @@ func (a *Archives) RenewProofs(ctx context.Context) error {
 // changed phase.
 var errSuperseded = errors.New("this node is no longer primary, or the token rotation has advanced")
 
-// renewProofsOnce performs the archive's part of a token rotation. It updates the token-derived proof of
-// ownership in every destination, and then confirms the update to the cluster. It does nothing unless this node
-// is primary and the rotation's current phase still needs that update.
+// renewProofsOnce updates the archive for a rotation of the cluster token, and then lets the rotation proceed.
+// It does nothing unless this node is primary and a rotation is waiting for the archive.
 func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	r := a.Cluster.State().Rotation()
 	if r == nil || !r.WaitsForArchive() || a.Roles.Current() != cluster.RolePrimary {
@@ -73,8 +71,8 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	// Update every archive destination for the token rotation, and let the rotation proceed only if all updates
-	// succeed. A destination that knows only the old token would reject this cluster afterward.
+	// Every archive destination must be updated before the rotation proceeds. Otherwise the cluster could not
+	// prove with its new token that it owns them all.
 	all, errs := true, []error(nil)
 	for _, s := range a.destinations {
 		done, err := a.renewProof(ctx, r, s.url)
@@ -86,12 +84,10 @@ func (a *Archives) renewProofsOnce(ctx context.Context) error {
 	return a.Cluster.Keys.ConfirmArchive(ctx, r)
 }
 
-// renewProof updates one archive destination during a rotation of the cluster's token. Early in the rotation,
-// it makes the destination accept the new token as proof of ownership. In the last phase, it revokes the old
-// token.
+// renewProof updates one archive destination's ownership record, which identifies the cluster by its token.
+// Early in a token rotation it adds the new token, and at the end it removes the old one.
 //
-// It returns false and no error if it is too early or too late: this node has not loaded the tokens yet, is no
-// longer primary, or the rotation has moved on.
+// It returns false and no error if this node is not ready for the update, or is no longer responsible for it.
 func (a *Archives) renewProof(ctx context.Context, r *state.Rotation, url string) (done bool, err error) {
 	var old, next []byte
 	for _, t := range a.Cluster.Tokens() {

@@ -22,9 +22,8 @@ func (a *Archives) ArchivedRecovery(ctx context.Context) (newest cluster.Archive
 	}
 	wg.Wait()
 	s := a.Cluster.State()
-	// Each archive destination has an owner record. Look for records in which another member of this node's
-	// cluster took the archive over with "lsnode recover", and drop the rest. Match records by cluster ID,
-	// because that member may have changed the cluster's token since.
+	// Keep only the records that show a takeover by "lsnode recover" on another member of this cluster. Compare
+	// cluster IDs, because that member may have changed the token since.
 	owners = slices.DeleteFunc(owners, func(o owner.Owner) bool {
 		return o.Cluster != a.Cluster.ID() || o.Floor > s.Began() || !o.Supersedes(a.recovery(), s.Epoch)
 	})

@@ -32,12 +32,11 @@ func NewRollbacks(r *role.Roles, a *Archives, sync func(context.Context, string)
 }
 
 const (
-	// Before a database is rolled back to an earlier time, the cluster records its current position so that the
-	// rollback can be undone. Writers are blocked during that step, and rollbackHoldTimeout limits it. The
-	// limit is short because applications may wait as little as one second for a lock.
+	// rollbackHoldTimeout limits how long a rollback blocks writers while it records a restore point for
+	// undoing the rollback. It is short because an application's busy timeout may be only one second.
 	rollbackHoldTimeout = 500 * time.Millisecond
-	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt is repeated only if
-	// recording the pre-rollback state as a restore point took longer than rollbackHoldTimeout.
+	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt that exceeds
+	// rollbackHoldTimeout is abandoned to unblock writers, and then repeated.
 	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.
@@ -94,7 +93,7 @@ func (b *Rollbacks) Run(ctx context.Context, name string, to api.Point, preview 
 	if err != nil {
 		return result, err
 	}
-	// Describe the rollback again, because r.run may have switched to a restore point from another archive
+	// Rebuild the result, because the rollback may have fallen back to a restore point from another archive
 	// destination.
 	result = r.describe(before.TXID)
 	result.TXID, result.Pages = (before.TXID + 1).String(), pages
@@ -117,9 +116,8 @@ func (r *rollback) describe(from walstream.TXID) api.RolledBack {
 	if x := r.point.Plan.Inexact; x != nil {
 		warnings = append(warnings, x.String())
 	}
-	// Warn about each archive destination that did not respond during the search for a restore point. It may
-	// have had a better match for the user's request. Skip the warning if the search found exactly the
-	// requested transaction.
+	// An unresponsive archive destination may have a restore point closer to the requested one. Warn about
+	// that, unless the exact transaction was found.
 	if r.point.Position.TXID != r.target.TXID {
 		for _, why := range r.silent {
 			warnings = append(warnings, why+" and is skipped; it may have a closer restore point")
@@ -179,9 +177,8 @@ func (r *rollback) checkExact(p *restore.Point) error {
 	if !r.exact {
 		return nil
 	}
-	// The user asked for a time, and the search ended at the last commit that one archive destination has.
-	// Another destination did not respond. It may hold further commits up to the requested time, so the result
-	// is not known to be exact.
+	// The chosen archive destination has no later commits, but an unresponsive destination might. Some of those
+	// could precede the requested time, so the result may be inexact.
 	if len(r.silent) > 0 && !r.target.Time.IsZero() && p.Plan.Newest {
 		return fmt.Errorf("%w: %s ends with transaction %d, and %s; select a transaction with --txid, or omit --exact",
 			restore.ErrBetween, p.Store.URL(), p.Position.TXID, strings.Join(r.silent, "; "))

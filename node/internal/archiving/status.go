@@ -49,9 +49,9 @@ func (a *Archives) destinationStatus(now time.Time) []api.ArchivePlace {
 	return places
 }
 
-// reportedStatus describes each archive destination on a node that runs no archiver. That node is normally a
-// follower, which relies on the primary's reports. It can also be a primary whose archiver failed to start. The
-// primary argument marks that case, in which every destination is shown as failing.
+// reportedStatus returns the status of each archive destination when this node is not archiving. A follower
+// relies on the primary's reports. If this node is the primary, its archiver has failed to start, so every
+// destination is shown as failing.
 func (a *Archives) reportedStatus(primary bool, now time.Time) (places []api.ArchivePlace) {
 	reports, received := a.reports(), a.primaryVerdicts.Load()
 	// Read the list once, because CombineStatus needs the same databases for every destination.
@@ -92,17 +92,17 @@ func primaryDatabaseStatus(name string, s archiver.Status, empty bool, interval 
 		return db, api.ArchiveFailing
 	case age > max(lagThreshold, 3*interval):
 		return db, api.ArchiveLagging
-	// Do not call the archive healthy until this primary has seen the database in the store itself. An earlier
-	// primary's record of uploads is not enough, because it may refer to a different store.
+	// Do not report the archive as healthy until this primary has found the database there. An earlier
+	// primary's uploads may have gone to a different store.
 	case !empty && !s.Found:
 		return db, api.ArchiveUnknown
 	}
 	return db, api.ArchiveOK
 }
 
-// reportedDatabaseStatus returns the archive status of one database, judging only by the upload progress that
-// the primary has recorded in Raft. The result can be "ok" even though the primary has a current error, so the
-// caller must also consult the primary's health report. startedAt is this node's start time.
+// reportedDatabaseStatus returns one database's archive status, based on the progress that the primary has
+// recorded in Raft. Upload errors are not recorded there, so the caller must get them from the primary.
+// startedAt is this node's start time.
 func reportedDatabaseStatus(d *database.Database, r archiver.Report, p archiver.Policy, startedAt,
 	now time.Time) (api.ArchiveDatabase, api.ArchiveState) {
 	db := api.ArchiveDatabase{Name: d.Name}
@@ -135,8 +135,7 @@ func (a *Archives) CountEarlyDrops(d txlog.Dropped) {
 	from := d.From.TXID
 	if a.Config.Archive != "" {
 		reports := a.reports()
-		// The transaction log has dropped a range of commits, but those that are already archived are no loss.
-		// Move the start of the range past the newest commit that any archive destination has.
+		// Do not count dropped commits that some archive destination already has.
 		for place := range a.destinations {
 			from = max(from, a.report(reports, d.Database, place).TXID)
 		}

@@ -11,9 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/archiving/fanout"
 )
 
-// A follower learns the health of the archive from the primary's reports. It must show "unknown" unless it has
-// a recent report from the current epoch that covers its own archive URL. The URLs may differ if both nodes are
-// configured with just one.
+// A follower shows an archive destination's health as "unknown" unless the current primary has recently
+// reported on it. Destinations are matched by URL, except when each node has only one.
 func TestVerdictNeedsEvidence(t *testing.T) {
 	now, primary := time.Now(), state.Primary{Node: "n1", Epoch: 3}
 	from := func(p state.Primary, age time.Duration, urls ...string) *verdicts {

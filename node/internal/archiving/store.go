@@ -92,9 +92,8 @@ func (a *Archives) logUnusableDestination(name string, why error) {
 	a.Shared.Logger.Warn("cannot use an archive destination; using another one", "database", name, "reason", why)
 }
 
-// recovery describes the last "lsnode recover" that this cluster went through. The archive records recoveries
-// too. By comparing the two, a node can detect that another member has recovered without it and taken over the
-// archive.
+// recovery describes the last "lsnode recover" that this node knows of. If the archive records a newer one,
+// another member has rebuilt the cluster without this node.
 func (a *Archives) recovery() owner.Recovery {
 	s := a.Cluster.State()
 	return owner.Recovery{Epoch: s.Recovered, At: s.RecoveredAt, Lived: a.Cluster.LivedThrough, Joined: s.HasJoined}

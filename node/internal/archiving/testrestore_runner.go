@@ -71,9 +71,10 @@ func (r *TestRestoreRunner) Close() {
 	r.work.Wait()
 }
 
-// Poll starts the requested test restore if the runner is idle, and waits up to testRestoreRequestTimeout for
-// the result. It returns the zero response if the restore is not done or if a different restore occupies the
-// runner.
+// Poll checks that a backup is usable by restoring it in the background. The caller repeats the call until the
+// response is marked done.
+//
+// Only one restore runs at a time, and each call waits at most testRestoreRequestTimeout.
 func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) TestRestoreResponse {
 	ctx, cancel := context.WithTimeout(ctx, testRestoreRequestTimeout)
 	defer cancel()
@@ -90,8 +91,10 @@ func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) Test
 	return job.response
 }
 
-// startOrJoin returns the current job, or starts a job for q if there is none. The current job may belong to a
-// different request. If it matches q, its idle timer is restarted.
+// startOrJoin starts a background restore for the request, unless a restore is already under way. It returns
+// the current restore, which may belong to another request.
+//
+// A restore is canceled unless its request is repeated within testRestoreIdleTimeout.
 func (r *TestRestoreRunner) startOrJoin(q TestRestoreRequest) *testRestoreJob {
 	r.mu.Lock()
 	defer r.mu.Unlock()

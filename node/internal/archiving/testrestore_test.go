@@ -87,8 +87,8 @@ func TestDelegateTestRestore(t *testing.T) {
 	}
 }
 
-// A new primary gets the result of the test restore that its predecessor requested. Neither the failover
-// nor a brief disconnection restarts the restore.
+// A primary can ask another node to verify a backup by restoring it. That restore continues across a failover
+// or a brief disconnection, and the new primary gets its result.
 func TestRestoreSurvivesFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newFakeNodes(t, "good"), time.Now()

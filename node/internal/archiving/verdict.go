@@ -41,8 +41,8 @@ type verdict struct {
 	Errors map[string]string `json:"errors,omitempty"` // error text by database name
 }
 
-// verdicts is the state of all archive destinations, which the primary sends in response to [MethodVerdict].
-// The unexported fields are not sent. The receiving node uses them to record which primary it asked, and when.
+// The verdicts type is the primary's report on the health of all archive destinations. The follower that
+// receives it fills in the unexported fields: which primary it asked, and when.
 type verdicts struct {
 	Places []verdict `json:"places"`
 
@@ -71,9 +71,10 @@ func summarize(p api.ArchivePlace) verdict {
 	return v
 }
 
-// forDestination returns the state that the primary reported for the destination at url. count is the
-// number of destinations configured on this node. The result is "unknown" unless the current primary has
-// recently reported on that destination. The receiver may be nil.
+// forDestination returns the health of one archive destination according to the primary's report, which may be
+// nil. The result is "unknown" if the report is outdated or does not cover that destination.
+//
+// The count argument is the number of destinations configured on this node.
 func (v *verdicts) forDestination(url string, count int, primary state.Primary, now time.Time) verdict {
 	if v == nil || v.primary.Node != primary.Node || v.primary.Epoch != primary.Epoch || now.Sub(v.at) > verdictTTL {
 		return unknown("no recent report from the primary; run lsnode status there")

@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/api"
 )
 
-// restarted simulates node "a", which handed the primary role to "b" at shutdown and has started again. It
-// implements [Reclaimer], so it can ask to get that role back.
+// The restarted type is a fake former primary that has just been restarted. It records its requests to become
+// primary again.
 type restarted struct {
 	node
 	t          *testing.T

@@ -41,11 +41,11 @@ type Release struct {
 	ID string
 	// Files is the number of application files, such as migrations, that went into the release's checksum.
 	Files int
-	// Unhashed names a script that appears in the user's "lsnode once" command but is missing from the checksum
-	// in ID. An example is m.sql in sh -c 'sqlite3 db <m.sql'. It is empty if there is no such script.
+	// Unhashed is the name of a script that the command mentions but that does not affect the release ID, or
+	// "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
 	//
-	// Such files are not hashed automatically, because the command may write to them. The checksum would then
-	// change, and a completed migration would run again as a new release.
+	// Such files are left out because the command might write to them. That would change the ID and make the
+	// command run again.
 	Unhashed string
 }
 
@@ -97,13 +97,13 @@ func ReleaseOf(dir string, command, more []string) (Release, error) {
 // scriptName matches the path of a script inside shell or SQL text.
 var scriptName = regexp.MustCompile(`[\pL\pN_./-]+\.(sql|sh|py|rb|js|mjs|ts|php)\b`)
 
-// unhashed looks for a script that the release's checksum misses, such as m.sql in sh -c 'sqlite3 db <m.sql'.
-// It returns the first script name in the command whose file exists but was not visited during hashing. It
-// returns "" if there is none.
+// unhashed returns the name of an existing script that the command mentions but that the hasher has not read,
+// or "". An example is m.sql in sh -c 'sqlite3 db <m.sql'.
 func (r *hasher) unhashed(dir string, command []string) string {
 	for _, name := range scriptName.FindAllString(strings.Join(command, " "), -1) {
 		path := resolvePath(dir, name)
-		// A file that was hashed through a link to its directory is recorded under the link's target.
+		// The file may have been hashed under its real path, so also look it up with directory symlinks
+		// resolved.
 		parent, _ := filepath.EvalSymlinks(filepath.Dir(path))
 		hashed := r.visited[path] || r.visited[filepath.Join(parent, filepath.Base(path))]
 		if st, err := os.Stat(path); err == nil && st.Mode().IsRegular() && !hashed {
@@ -150,8 +150,8 @@ func findMigrations(dir string) (found []string, err error) {
 			}
 		}
 		if err != nil || !d.IsDir() || path == dir {
-			// Skip files and the root directory. Also skip unreadable entries, because the user's migration
-			// tool cannot read them either.
+			// Only subdirectories are of interest. An unreadable entry is not an error, because no migration
+			// could be run from it either.
 			return nil
 		}
 		switch name := d.Name(); {
@@ -174,9 +174,11 @@ type hasher struct {
 	visited map[string]bool // paths passed to addFile
 }
 
-// add hashes a file, or the files under a directory in lexical order, skipping hidden subdirectories and
-// skippedDirs. It ignores a path that cannot be looked up or listed, since most command arguments are not
-// paths. An unreadable file or subdirectory is an error.
+// add hashes a file, or the files under a directory in lexical order. It skips hidden subdirectories and
+// skippedDirs.
+//
+// The path may be an arbitrary word from the user's command line, so a path that cannot be looked up or listed
+// is ignored. An unreadable file or subdirectory is an error.
 func (r *hasher) add(path string) error {
 	return filepath.WalkDir(path, func(file string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrInvalid) || err != nil && file == path {

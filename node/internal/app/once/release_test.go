@@ -78,7 +78,8 @@ func TestReleaseReportsUnhashedScript(t *testing.T) {
 	}
 }
 
-// A changed migration changes the release ID, also if it is reached through a symbolic link or "--files .".
+// "lsnode once" identifies a release by hashing its migration files. The hash must include files behind
+// symbolic links and files selected with "--files .".
 func TestReleaseCoversLinkedDirectories(t *testing.T) {
 	for _, c := range []struct {
 		name, dir, link, target, file string

@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	// callTimeout limits each request that locks the rollout or checks a host. It does not apply to the request
-	// that restarts an application.
+	// callTimeout limits the short requests to other nodes during "lsnode restart-app". It does not apply to
+	// the request that performs a restart.
 	callTimeout = 10 * time.Second
-	// stopAllowance is how much longer a rollout waits for a host than the host's own restart timeout. The host
-	// thus times out first, and its more specific error reaches the user.
+	// stopAllowance is added to a host's restart timeout when waiting for that host's response. The host thus
+	// times out first, and its more specific error reaches the user.
 	stopAllowance = 15 * time.Second
 	// renewInterval is how often a rollout renews its lock.
 	renewInterval = time.Second
@@ -46,8 +46,8 @@ type Host struct {
 
 // Restart asks one host to restart its application.
 type Restart struct {
-	// Epoch is the primary's epoch when "lsnode restart-app" began. If a later epoch begins, the host that
-	// received this request stops waiting for its application to come up, and reports an error.
+	// Epoch is the epoch in which "lsnode restart-app" began. It lets the host notice a change of primary and
+	// stop waiting for its application.
 	Epoch   uint64        `json:"epoch"`
 	Timeout time.Duration `json:"timeout"`
 }

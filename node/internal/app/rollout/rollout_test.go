@@ -15,8 +15,10 @@ import (
 // fakeCluster has the hosts a, b and c, of which b is primary, and a witness. A restart takes a minute.
 type fakeCluster struct {
 	lock Lock
-	// down names a host that is dead, and old names a host that runs an older lsnode version. bare holds the
-	// one-letter names of the hosts that have no application.
+	// These fields single out hosts by name:
+	//   - down: a dead host
+	//   - bare: the hosts without an application, one letter each
+	//   - old: a host with an older lsnode version
 	down, bare, old string
 	results         map[string]Result // by host
 	during          func(node string) // called during each restart

@@ -70,8 +70,7 @@ func (a *Archiver) Forget(name string) {
 
 // SetPolicy calls [archiver.Archiver.SetPolicy] for each destination.
 func (a *Archiver) SetPolicy(policy archiver.Policy) error {
-	// A policy that one archiver accepts is valid for all of them. So only the first call can fail, and the
-	// policy is never applied to just some archivers.
+	// All archivers validate a policy the same way, so this loop updates either all of them or none.
 	for _, p := range a.destinations {
 		if err := p.SetPolicy(policy); err != nil {
 			return err
@@ -173,11 +172,11 @@ func (a *Archiver) firstSuccess(ctx context.Context,
 	return outcome{}, errors.Join(errs...)
 }
 
-// FlushAll archives everything that was logged before the call to every destination, and waits until each has
-// succeeded or failed. Once one has succeeded, it waits for the others only until othersCtx is done.
+// FlushAll uploads a database's logged commits to every archive destination. Once one destination has
+// succeeded, it waits for the others only until othersCtx is done.
 //
-// If any destination succeeded, err is nil and failures holds the errors of the others. Otherwise err joins
-// all errors.
+// If any destination succeeded, err is nil and failures holds the errors of the others. Otherwise err joins all
+// errors.
 func (a *Archiver) FlushAll(ctx, othersCtx context.Context, name string) (failures []error, err error) {
 	return a.awaitAll(ctx, othersCtx, func(ctx context.Context, p Destination) (walstream.Position, error) {
 		return walstream.Position{}, p.Flush(ctx, name)
@@ -203,8 +202,8 @@ func (a *Archiver) awaitAll(ctx, othersCtx context.Context,
 	return failures, nil
 }
 
-// Test runs a test restore of the database's newest state from each destination. It returns the result with
-// the lowest TXID, which is zero if any destination failed, and the joined errors of the failed destinations.
+// Test verifies a database's backup by restoring it from each archive destination. It returns the result of the
+// destination that is furthest behind. If any restore fails, it returns a zero result and all the errors.
 func (a *Archiver) Test(ctx context.Context, name string) (least archiver.Proof, err error) {
 	var errs []error
 	// Test every destination even after one fails, because a real restore would then depend on the remaining

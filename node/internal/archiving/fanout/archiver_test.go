@@ -56,8 +56,8 @@ func TestFirst(t *testing.T) {
 	}
 }
 
-// awaitAll waits for every destination until a short timeout. After that it waits only until one
-// destination has succeeded or the overall timeout expires.
+// When uploading to several archive destinations, awaitAll waits patiently for the first success, but only
+// briefly for the remaining destinations.
 func TestAll(t *testing.T) {
 	for _, tt := range []struct {
 		name    string

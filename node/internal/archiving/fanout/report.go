@@ -41,8 +41,8 @@ func parse(raw json.RawMessage) (t progressRecord, err error) {
 	return t, nil
 }
 
-// reportFor returns the progress recorded for the destination with the given ID, or the zero value. ids lists
-// the IDs of this node's destinations.
+// reportFor returns the recorded upload progress of one archive destination, or the zero value. The list of all
+// configured destination IDs helps to match records that have no ID or a different one.
 func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 	other, known := t.Others[id]
 	switch {
@@ -50,17 +50,18 @@ func (t progressRecord) reportFor(ids []string, id string) archiver.Report {
 		return other
 	case t.Place == id, t.Place == "" && id == ids[0]:
 		return t.Report
-	// The IDs do not match, but this node has a single archive destination and the record describes a single
-	// one. Assume that it is the same destination under a different URL.
+	// With only one archive destination configured and only one recorded, assume that they are the same. Its
+	// URL can differ between hosts.
 	case len(ids) == 1 && len(t.Others) == 0:
 		return t.Report
 	}
 	return archiver.Report{}
 }
 
-// Reports reads and writes each destination's archive progress in the replicated state. It is safe for
-// concurrent use. A primary needs a new Reports for each term, because Reports caches what it has written and
-// another primary may have overwritten that since.
+// The Reports type stores in Raft how far each archive destination has been uploaded to. It is safe for
+// concurrent use.
+//
+// It caches its own writes, so a primary must create a fresh instance for each term.
 type Reports struct {
 	ids []string // destination IDs in configuration order
 	// load reads a database's encoded archive progress from the replicated state, and save replaces it.
@@ -119,8 +120,8 @@ func (r *Reports) Publish(ctx context.Context, db string, index int, report arch
 	if err == nil {
 		err = r.save(ctx, db, raw)
 	}
-	// Cache the new progress even if saving it failed. It is still accurate, and the next call to Publish for
-	// this database saves it.
+	// Release the lock by putting the updated record back. Keep the update even if saving failed, so that the
+	// next Publish for this database saves it.
 	last <- next
 	return err
 }
@@ -147,8 +148,8 @@ func (t progressRecord) encode() (json.RawMessage, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The encoded record must include the format version. Report.Encode writes the version to its JSON but does
-	// not set it in the struct. Decode that JSON back into the struct to set the field.
+	// Only Report.Encode fills in the format version. Decode its output into t, so that json.Marshal below
+	// includes the version.
 	if err := json.Unmarshal(head, &t.Report); err != nil {
 		return nil, fmt.Errorf("encode archive report: %w", err)
 	}

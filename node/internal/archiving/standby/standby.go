@@ -110,8 +110,8 @@ func (s *Standby) Ready() error {
 	return nil
 }
 
-// Wait implements [api.Backend]. It always fails, because a standby cannot check a bookmark. The bookmark's
-// commit may have been lost in a failover, and a standby lacks the cluster's failover history to find out.
+// Wait implements [api.Backend]. It always fails: a replica fed only from the archive cannot tell whether the
+// awaited commit was lost in a failover.
 func (s *Standby) Wait(context.Context, string, walstream.Position) error {
 	return fmt.Errorf("%w: a replica that follows an archive cannot check bookmarks because it does not "+
 		"know the cluster's timeline; "+

@@ -40,8 +40,8 @@ func New(c *config.Config) *Archive {
 	return &Archive{Config: c, ready: make(chan struct{})}
 }
 
-// Start completes the initialization of v, once the node has created r and a. Any attempt to open the object
-// store blocks until Start is called.
+// Start completes initialization by supplying the dependencies that the node creates later. Any attempt to open
+// the object store blocks until Start is called.
 func (v *Archive) Start(r *role.Roles, a *archiving.Archives) {
 	v.Roles, v.archives = r, a
 	close(v.ready)
@@ -127,8 +127,8 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 	return errors.Join(err, st.Delete(ctx, archivevoter.Key(id)))
 }
 
-// listVoterObjects returns the keys of all objects in an archive voter's directory. The voter's record (its
-// main object) is stored outside that directory and is not included.
+// listVoterObjects lists the objects that the archive stores in its role as the voter with the given ID. The
+// object that holds the vote itself is not included.
 func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {

@@ -21,10 +21,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Fetch advances a database to target, using the recent commits stored in the archive voter (the object store
-// that casts the third vote). Normally it pulls only the missing commits. If those do not continue from this
-// node's position, or if *repair is true, Fetch rebuilds the replica from the archived database plus the
-// voter's commits. After a successful rebuild it sets *repair to false.
+// Fetch advances a database to the target position, using recent commits that a previous primary stored in the
+// archive.
+//
+// If those commits do not reach back far enough, or if *repair is true, Fetch first rebuilds the replica with
+// the help of the backups. It then sets *repair to false.
 func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{

@@ -14,9 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen means that it is too early to upload a full copy of a database. The primary has not opened the
-// database yet, or has not found out how much of it is archived. The upload is postponed, because it is
-// unnecessary if the archive turns out to have the database.
+// errNotOpen means that a new primary is not ready to upload a full copy of a database. It must first open the
+// database and check for an existing backup, which would make the copy unnecessary.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

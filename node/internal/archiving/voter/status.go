@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// ApplyConfig tells the cluster whether the archive should vote, if this node's configuration specifies
-// that. It is called once per start and retries until it succeeds or ctx is done.
+// ApplyConfig applies this node's --archive-votes setting, if any, to the whole cluster. It is called once per
+// start and retries until it succeeds or ctx is done.
 func (v *Archive) ApplyConfig(ctx context.Context) {
 	if v.Config.ArchiveVotes == nil {
 		return
@@ -33,16 +33,15 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 	}
 }
 
-// Status describes the archive's role as third voter, as this node sees it. It returns a status if the archive
-// votes, is requested to vote, or could give a two-node cluster its third vote. Otherwise, or if no archive is
-// configured, it returns nil.
+// Status describes the archive's role as a tiebreaking voter between two hosts. It returns nil if that feature
+// is neither configured nor possible.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	// Count the nodes that may vote, and check for a witness. A witness already provides the third vote, so
-	// the archive is then not suggested as a voter.
+	// The status suggests using the archive as a tiebreaker if exactly two nodes may vote and neither is a
+	// witness.
 	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness
@@ -96,8 +95,8 @@ func votingStatus(vote cluster.ArchiveVote, bothAlive bool) *api.ArchiveVote {
 // unreachableAfter is how long the archive voter may fail to respond before it is reported as unreachable.
 const unreachableAfter = 5 * time.Second
 
-// archivingState returns the state of the archive's first destination. Only that destination can serve as the
-// cluster's third voter.
+// archivingState returns the health of the first archive destination, the only one that a two-host cluster uses
+// as its tiebreaker.
 func archivingState(a api.Archive) api.ArchiveState {
 	if len(a.Places) > 0 {
 		return a.Places[0].State

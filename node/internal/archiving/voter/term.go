@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position up to which a database has been uploaded to the archive's first
-// destination. It returns zero if no archiver is running, or if the last uploaded commit is not in this node's
-// transaction log.
+// archivedPosition returns the position of a database's last commit in the first archive destination, the one
+// that acts as a voter. It returns zero if no archiver is running, or if the local log cannot continue from
+// that commit.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -31,19 +31,16 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart returns the position after which the primary stores a database's commits in the archive voter. The
-// archive voter is an object store that acts as third voter, and it holds recent commits separately from the
-// regular archive.
+// tailStart chooses the position from which the primary copies its log to the archive while the archive acts as
+// a voter. Normally that is where the backups end.
 //
-// Normally the voter's commits start where the regular archive ends. They start earlier if another host is
-// further behind and the transaction log still reaches back that far. A host that was briefly down can then
-// catch up from the voter.
+// If another host lags behind the backups, the copy starts at that host's position where possible, so that the
+// host can catch up from it.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// A new primary logs an epoch record, which changes the epoch but not the TXID. The regular archive omits
-	// such records, so they must be stored with the recent commits. Step the start position back over any epoch
-	// records at this TXID to include them.
+	// Backups omit the log records that only start a new epoch. Move the start position back over those
+	// records, so that they are copied too.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -70,8 +67,8 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	// listed holds the keys of the archive voter's objects that the last cleanup found unreferenced. The next
-	// cleanup may delete only these objects. Guarded by mu.
+	// The listed field holds the keys of stored objects that the last cleanup found unused. The next cleanup
+	// may delete only these. Guarded by mu.
 	listed []string
 
 	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
@@ -123,8 +120,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// Publish uploads the secret that a restore needs to decrypt the commits stored for voting. It opens
-		// the store with the archive's encryption, if there is any, to protect that secret.
+		// The secret that Publish uploads can decrypt recent commits, so protect it with the archive's
+		// encryption, if there is any.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -158,15 +155,13 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // that acts as the cluster's third voter.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes obsolete uploads from the archive voter, an object store that acts as the cluster's third
-// voter. The argument lists the commits that the voter still needs. sweep works in the background, at most once
-// per sweepInterval for a given voter.
+// sweep deletes uploaded log chunks that are no longer needed. Its argument lists the chunks still in use. It
+// works in the background, at most once per sweepInterval for a given voter.
 //
-// An object is deleted only if the previous sweep already saw it unreferenced. Recent uploads and recently
-// dropped commits therefore stay available to a running restore.
+// A chunk is deleted only after two consecutive sweeps have found it unused. That gives a running restore time
+// to read it.
 //
-// The same rule keeps a deposed primary from deleting its successor's uploads. It would need two sweeps to do
-// so, and its term ends before the second one is due.
+// The rule also protects a new primary's uploads: a deposed primary loses its lease before it can sweep twice.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -199,9 +194,8 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until the primary should write commits to the object store that acts as third voter.
-// That write is needed when the other host is down or too slow to complete a quorum. awaitWritable also waits
-// until the store is ready for another write.
+// awaitWritable blocks until a two-host cluster needs the archive for a quorum, because the second host is down
+// or slow. It also waits until the archive is ready for another write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
@@ -238,13 +232,11 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// An object store that acts as third voter must store a commit before it counts toward that commit's quorum.
-// prepare does the slow part of this: it reads the named databases' new commits and uploads the large ones. It
-// handles the databases concurrently, and returns an error for each one that is not ready.
+// prepare does the slow part of storing new commits in the archive: it reads them from the log and uploads the
+// large ones. It returns an error for each database that has failed or is still in progress.
 //
-// Once one database is ready, prepare waits at most batchDelay for the rest, so that a slow upload does not
-// delay the other databases. Unfinished uploads continue in the background, and a later call uses their
-// results.
+// Once one database is done, the others get at most batchDelay, so that a slow upload does not hold up the
+// rest. Unfinished uploads continue in the background for a later call.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string
@@ -257,7 +249,7 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 		notReady[db] = errSlow
 		h.work.Go(func() { done <- result{db, builder.Prepare(ctx, h.term.Ctx, db, held[db])} })
 	}
-	// Once one database's commits have been prepared, this timer limits the wait for the other databases.
+	// This timer starts when the first database succeeds, and limits the wait for the others.
 	var deadline <-chan time.Time
 	for range names {
 		select {
@@ -282,8 +274,8 @@ func (h *termState) prepare(ctx context.Context, names []string) (notReady map[s
 	return notReady
 }
 
-// batchDelay is how long prepare waits for the remaining databases once the first database's commits are ready
-// to store. The wait lets one write to the object store cover several databases.
+// batchDelay is how long one database's commits wait for those of other databases, so that they can share a
+// single write to the object store.
 const batchDelay = 20 * time.Millisecond
 
 var errSlow = errors.New("the upload to the archive voter is still in progress")
@@ -293,11 +285,11 @@ var errSlow = errors.New("the upload to the archive voter is still in progress")
 // voter.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up the state for a new term as primary. It returns two functions with which the primary gets
-// commits onto a quorum of voters. A voter is either another host or the archive's object store.
+// BeginTerm sets up the state for a new term as primary. It returns the functions that the primary uses to
+// reach a quorum.
 //
-// The first function asks a voter to make commits durable. The second blocks until a voter can accept such a
-// request. It never blocks for a host.
+// The first function asks a voter to make commits durable. The second waits until that voter is ready to be
+// asked. Hosts are always ready; only the archive can make it wait.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

@@ -10,7 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// An object survives the first sweep after it becomes unreferenced, because a restore may still be reading it.
+// Cleanup keeps an uploaded log chunk for one more round after the chunk becomes obsolete, because a restore
+// may still be reading it.
 func TestSweepKeepsJustDroppedObject(t *testing.T) {
 	st, key := store.NewMemory(nil), archivevoter.Folder("voter-x")+"app/part"
 	if err := st.Put(t.Context(), key, store.Bytes(nil), nil); err != nil {

@@ -29,45 +29,41 @@ type Config struct {
 	Log Log
 	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns the position after which to start collecting a database's commits from this host's log. The
-	// archive must already have every commit up to that position. From returns zero if the log does not connect
-	// to the archive, in which case the full database is uploaded.
+	// From returns the position after which to start copying a database's log. The backups must cover
+	// everything up to that position. If there is no such position in the log, From returns zero, and the full
+	// database is uploaded.
 	From func(db string) walstream.Position
-	// Snapshot returns the full database as one transaction that writes every page. Before it returns, the
-	// commits that the snapshot includes must be durable in this host's transaction log. The caller calls done
-	// after reading the pages.
+	// Snapshot returns the full database as one transaction that writes every page. The implementation must
+	// ensure that the commits in the snapshot are durable in the local log. The Builder calls done after
+	// reading the pages.
 	Snapshot func(ctx context.Context, db string) (txn *walstream.Txn, done func() error, err error)
 	// Archived returns the position of the database's last commit that is known to be archived.
 	Archived func(db string) walstream.Position
-	// Publish stores a decryption secret in the object store. A restore needs the secret to read the commits
-	// that were uploaded with Put. The key argument is the object's name, and the last argument is the secret.
-	// Publish must apply the archive's own encryption, so that only readers of the archive can read the secret.
+	// Publish uploads, under the given object name, the secret that a restore needs to decrypt the log records.
+	// The implementation must protect the secret with the archive's own encryption.
 	Publish func(ctx context.Context, key string, reader []byte) error
 	ID      string // the archive voter's ID
 	// Key encrypts the log records that are written to the object store.
 	Key []byte
 }
 
-// Size limits for the log records that are stored in the archive voter (the object store that casts the third
-// vote).
+// Size limits for the log records that a two-host cluster stores in the archive to reach a quorum.
 const (
-	// maxInline is the size in bytes of the largest chunk of log records that is embedded in the archive
-	// voter's state object. Larger chunks become separate objects.
+	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
+	// chunks can be embedded in the index of chunks, which saves an upload.
 	maxInline = 32 << 10
-	// Small chunks of log records are embedded in one shared object, which avoids an upload per chunk. The
-	// total size of embedded chunks is limited. A chunk of up to alwaysInline bytes is exempt from that limit,
-	// because a separate upload would cost more.
+	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
 	alwaysInline = 1 << 10
-	// Small chunks of log records, from all databases, are embedded in one shared object. maxTotalInline limits
-	// their total size in bytes. Beyond it, only chunks of up to alwaysInline bytes are still embedded.
+	// maxTotalInline limits the bytes of log records that are embedded in the index of chunks, across all
+	// databases. Beyond it, all but tiny chunks are uploaded separately.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
-	// maxRetainedParts limits how many chunks of a database's log are retained in the object store. Beyond this
-	// number the oldest chunks are dropped, but only once their commits are archived.
+	// maxRetainedParts is the number of log chunks per database above which old chunks are dropped. A chunk is
+	// always kept until a backup covers it.
 	maxRetainedParts = 100
-	// maxRetainedBytes limits the total size of a database's uploaded chunks of log records. Beyond this size
-	// the oldest chunks are dropped, but only once their commits are archived.
+	// maxRetainedBytes is the total size of a database's uploaded log chunks above which old chunks are
+	// dropped. A chunk is always kept until a backup covers it.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -77,17 +73,16 @@ type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// tails holds each database's recent log records, as collected by the last successful call to Prepare.
-	// Large records are represented by the names of uploaded objects, and those uploads are complete. Guarded
-	// by mu.
+	// tails holds each database's log chunks, as of its last successful [Builder.Prepare]. Every object that
+	// they refer to has been fully uploaded. Guarded by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishMu sync.Mutex
-	// restoreKeyObject is the name of an object that contains a decryption key. A restore needs that key to
-	// read the unarchived commits. The name is empty until the object is written. Guarded by publishMu.
+	// restoreKeyObject names the object that holds the decryption key for restores. It is empty until that
+	// object is uploaded. Guarded by publishMu.
 	restoreKeyObject string
 }
 
@@ -97,15 +92,14 @@ func NewBuilder(cfg Config) *Builder {
 		snapshotSlots: make(chan struct{}, snapshotConcurrency)}
 }
 
-// Voter returns [Config.ID], the cluster's voter ID for the object store in which the commits are stored.
+// Voter returns the ID under which the archive votes in the cluster.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare collects a database's new, durable log records, so that they can be stored in the object store that
-// acts as third voter. It uploads large chunks as separate objects. The last argument lists the records that
-// the store already has.
+// Prepare gets a database's new, durable log records ready to be stored in the archive, and uploads the large
+// ones. The last argument lists the records that are already stored.
 //
-// Canceling the first context only aborts the wait for a concurrent Prepare of the same database. Canceling the
-// second context aborts the work itself.
+// The work is tied to the primary's term, and continues if ctx is canceled. Canceling ctx only aborts the wait
+// for a concurrent call.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -127,8 +121,7 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 	parts, err := m.buildParts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
-		// Forget the log records collected so far, so that the next call rebuilds the list from what the object
-		// store has.
+		// Drop the cached log chunks, so that the next Prepare starts again from what the object store has.
 		delete(m.tails, db)
 		m.mu.Unlock()
 		return fmt.Errorf("store commits of %s in the archive voter: %w", db, err)
@@ -160,12 +153,11 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the list of log records that Prepare extends for a database. Its last argument is the
-// list that the object store already has. To avoid uploading anything twice, initialTail reuses that list if
-// possible. Otherwise it returns an empty list that starts at [Config.From].
+// initialTail returns the log chunks to which a new primary appends a database's commits. To avoid repeating
+// uploads, it reuses the chunks that are already stored.
 //
-// The stored list can be reused if this host's log continues from its end. It must also be usable for a
-// restore, which needs its own copy of each uploaded chunk that is not archived yet.
+// It starts afresh if the local log does not continue from those chunks, or if a restore could not decrypt
+// them.
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -176,9 +168,8 @@ func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Ta
 	return archivevoter.Tail{Archived: m.cfg.From(db)}
 }
 
-// trim limits the size of t, a database's list of log record chunks. While t exceeds maxRetainedParts or
-// maxRetainedBytes, trim drops the oldest chunk, provided that its commits are archived. It never drops only
-// some of a transaction's chunks.
+// trim drops a database's oldest log chunks to stay within maxRetainedParts and maxRetainedBytes. It keeps
+// every chunk that is not backed up yet, and never splits a transaction.
 func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
@@ -188,9 +179,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// Drop the oldest archived chunks while a limit is exceeded. The last condition avoids stopping in the
-	// middle of a transaction. All chunks of a transaction have the same end position, so the loop continues
-	// while the next chunk ends where the dropped one did.
+	// A large transaction spans several chunks, which share one end position. The last condition makes the loop
+	// drop all of them together.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -212,16 +202,16 @@ func (m *Builder) inlineBytes() (n int) {
 	return n
 }
 
-// buildParts reads the durable log records that follow the given position and splits them into chunks (parts).
-// It uploads large chunks as separate objects. A small last chunk may carry its data inline instead.
+// buildParts splits the durable log records after the given position into chunks and uploads them. If the last
+// chunk is small, its data may be returned in the result instead of being uploaded.
 func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Position) (parts []archivevoter.Part, err error) {
 	goal := m.cfg.Log.Durable(db)
 	if goal.Compare(after) <= 0 {
 		return nil, nil
 	}
 	var buf []byte
-	// A chunk's end position is known only when its transaction ends. This counts the chunks whose end position
-	// has been filled in.
+	// finished counts the elements of parts whose To field is set. That position is known only when a
+	// transaction ends.
 	finished := 0
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
@@ -242,8 +232,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		if !record.Last {
 			continue
 		}
-		// A transaction has ended. A position can only refer to a whole transaction, so assign this one's
-		// position to every chunk that was cut off during it.
+		// A position can only refer to a whole transaction. Give this transaction's position to all chunks that
+		// were uploaded while reading it.
 		for ; finished < len(parts); finished++ {
 			parts[finished].To = record.Post
 		}
@@ -264,9 +254,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 	return append(parts, last), nil
 }
 
-// uploadPart uploads a chunk of log records twice, encrypted with different keys. The first object is for the
-// cluster's hosts and uses [Config.Key], which only they have. The second is for a restore after all hosts are
-// lost. It uses a key that is stored in the archive.
+// uploadPart uploads two encrypted copies of a chunk of log records. One is for the cluster's hosts. The other
+// uses a different key, so that a restore can read it without the hosts' secret.
 func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (archivevoter.Part, error) {
 	part := archivevoter.Part{Object: archivevoter.Folder(m.cfg.ID) + db + "/" + rand.Text()}
 	part.Copy = part.Object + ".open"
@@ -285,9 +274,8 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held returns the commits that the next write to the object store should contain, by database. It starts from
-// the argument, which lists the commits stored there now, and applies the results of [Builder.Prepare]. A
-// database's last stored position never moves backward. Held does not wait for I/O.
+// Held takes the list of stored log chunks for each database and returns a copy that includes the newly
+// prepared chunks. A database's last position never moves backward. Held does not wait for I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -301,13 +289,11 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded returns those of the given object keys that can be deleted. The second argument lists the commits
-// that are currently stored. The following objects are still needed:
-//   - uploads that belong to those commits, or to commits that [Builder.Prepare] has collected for the next
-//     write
-//   - all uploads of a database whose Prepare is in progress
+// Unneeded filters a list of object keys down to those that can be deleted. It protects:
+//   - log chunks that the second argument refers to
+//   - log chunks that [Builder.Prepare] has uploaded or may be uploading
 //   - the decryption key for restores
-//   - objects in which package archivevoter stores pieces of its own state
+//   - the state objects of package archivevoter
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject
@@ -323,8 +309,8 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether a set of commits reaches the given position in every database. A database's last
-// commit must have the same epoch as the position, and the same or a higher TXID.
+// Covers reports whether each database's stored commits reach that database's entry in positions. The last
+// stored commit must have the same epoch, and the same or a higher TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

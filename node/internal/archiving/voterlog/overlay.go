@@ -19,14 +19,13 @@ import (
 
 // Overlay is a view of an archive's store with extra segment files added. It is safe for concurrent use.
 //
-// When the archive acts as a cluster's third voter, it holds recent commits in a format that the restore code
-// cannot read. Overlay converts those commits to ordinary segments in local temporary storage, and presents
-// them as part of the archive.
+// A two-host cluster can store its latest commits in a format that the restore code cannot read. Overlay
+// converts them to temporary local files and presents those as ordinary backups.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// virtualDir is the key prefix of a directory that is added to listings although the real store does not
-	// have it. It is needed when the archive has no directory for the database yet. Otherwise it is "".
+	// virtualDir is a made-up directory that lets a restore find a database that has no backups yet. It is ""
+	// if the database has backups.
 	virtualDir string
 }
 
@@ -37,11 +36,11 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail converts the commits after the given position into local archive segments. If the position is zero,
-// the archive lacks the database and the first segment is a snapshot.
+// addTail converts the commits after the given position into local backup files. A zero position means that
+// there is no earlier backup, so the first file is a snapshot.
 //
-// The primary stored the commits in batches, and may have confirmed the end of any batch to a client as
-// durable. Each batch therefore gets its own segment, which makes its last commit a restore point.
+// Each batch that the primary stored gets its own file. Any position that a client was told is durable can
+// therefore be restored.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -115,11 +114,10 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns the manifest of the archive directory in which the locally built segments will appear.
-// Normally that is the directory of the database's newest epoch.
+// manifest returns the metadata of the backup directory to which the overlay adds its files. Normally that is
+// the directory of the database's newest epoch.
 //
-// A zero position means that the archive lacks the database. In that case, manifest makes up a directory and a
-// manifest, which exist only in this view of the store.
+// If the database has no backups, the position is zero, and the overlay simulates a directory.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {
@@ -130,7 +128,8 @@ func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Pos
 		}
 		for _, epoch := range slices.Backward(epochs) {
 			folder, err := database.Folder(ctx, epoch)
-			// Some stores still list a directory that has become empty. A restore skips it too.
+			// Skip a directory without a manifest, as a restore does. Some stores keep listing a directory
+			// after its files are deleted.
 			if errors.Is(err, restore.ErrMissing) {
 				continue
 			}
@@ -191,9 +190,8 @@ func (s *Overlay) Stat(ctx context.Context, key string) (store.Object, error) {
 	return s.Store.Stat(ctx, key)
 }
 
-// List implements [store.Store]. It lists the objects of the real store together with the segments that were
-// built locally. The primary may later upload a segment with the same key as a local one. List then returns the
-// local segment, as [Overlay.Get] does.
+// List implements [store.Store]. It merges the overlay's own files into the underlying store's listing. If both
+// have a key, the overlay's file wins, as in [Overlay.Get].
 func (s *Overlay) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		var virtual []segment

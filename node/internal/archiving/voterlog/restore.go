@@ -23,14 +23,13 @@ import (
 // from there.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called when unarchived commits are left out of a restore because they do not continue from the
-	// database's last archived commit.
+	// Warn is called if a restore finds commits newer than the last backup but cannot use them, because they do
+	// not continue from that backup.
 	Warn func(error)
 }
 
-// Places wraps each archive destination so that a restore of db sees its most recent commits too. A destination
-// that acts as a cluster's third voter stores such commits separately from the regular archive. See
-// [Restorer.Open].
+// The Places method applies [Restorer.Open] to each archive destination, so that a restore includes commits
+// that are newer than the last backup.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -45,16 +44,17 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether st has recent commits of db outside the regular archive. A primary writes such commits
-// while it uses the store as a third voter. The regular archive may have received the same commits since.
+// Holds reports whether the store has a log of the database's recent commits in addition to any backups. The
+// logged commits are not necessarily newer than the backups.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of st in which the unarchived commits of db appear as additional archive segments. A
-// primary stores such commits in st while st serves as third voter. Open returns st itself if there are no such
-// commits, if they do not continue from the end of the archive, or if that end cannot be determined.
+// Open returns a view of an archive in which commits newer than the database's last backup appear as ordinary
+// backup files. A two-host cluster can store such commits there to reach a quorum.
+//
+// If it finds no usable commits, Open returns the store unchanged.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
 	// Read the unarchived commits first and the archive's end second. In the other order, a commit could be
 	// archived and dropped from the unarchived list between the two reads, and neither read would see it.
@@ -91,12 +91,11 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	return s, nil
 }
 
-// errDiscontinuous means that the stored unarchived commits do not continue from the end of the archive.
+// errDiscontinuous means that a log of recent commits does not continue from the database's last backup.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases that have commits in a voter log. An archive destination
-// keeps such a log of recent commits, apart from its regular backups, when it acts as a cluster's third voter.
-// Destinations that cannot be opened are skipped.
+// Databases returns the sorted names of the databases for which an archive destination holds a log of recent
+// commits. Such a database may have no backup yet. Destinations that cannot be opened are skipped.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
@@ -115,10 +114,8 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// newestTail returns the recent commits of db that st holds in its role as a cluster's third voter, or nil if
-// there are none. It also returns the voter ID under which they are stored.
-//
-// The store may have served under several voter IDs over time. newestTail then picks the ID with the newest
+// newestTail returns the store's log of a database's recent commits, or nil if there is none. It also returns
+// the voter ID under which the log is filed. If there are several logs, it picks the one with the newest
 // commit.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
@@ -168,8 +165,8 @@ func (o *restoreTail) end() walstream.Position {
 	return walstream.Position{Epoch: walstream.Epoch(o.Epoch), TXID: walstream.TXID(o.TXID)}
 }
 
-// source reads the decryption key from st, decrypts the unarchived commits in o, and returns a [Source] that
-// serves them.
+// The source method decrypts a stored log of recent commits and returns a [Source] that serves them. It reads
+// the decryption key from the given store.
 func (o *restoreTail) source(ctx context.Context, st store.Store, id, db string) (*Source, error) {
 	s := &Source{Database: db, Get: func(ctx context.Context, key string) (io.ReadCloser, store.Object, error) {
 		return st.Get(ctx, key, 0, -1)
