@@ -14,10 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestDatedAhead checks that a restore by time distrusts commit times that lie in the future. The segment after
-// the target time is dated minutes ahead of the current time. The primary's clock must have been wrong, so
-// those commits may really precede the target, and the restore must fail. It must succeed once the current time
-// is within seconds of the segment's date.
+// TestDatedAhead checks that a restore by time fails if the next commits are dated minutes in the future,
+// because their real time is unknown. It succeeds once that date is only seconds away.
 func TestDatedAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		st := store.NewMemory(nil)
@@ -62,10 +60,9 @@ func TestTimesThatGoBack(t *testing.T) {
 	}
 }
 
-// TestMomentsBetween checks restores to a target between two restore points. A TXID target must fail with an
-// error that names both points. A time target must fail in the same way if it falls in a gap of the archive,
-// and otherwise selects the earlier point. With the Before option set, the failing cases must select the
-// earlier point too.
+// TestMomentsBetween requests TXIDs and times at which a restore cannot stop exactly. Each restore must either
+// use the previous restore point, or fail and name the two nearest points. With the Before option, none may
+// fail.
 func TestMomentsBetween(t *testing.T) {
 	const hole = "epoch 1\nsnapshot 1\nraw 2-3 4-6\nsnapshot 12\nraw 13-14\nepoch 2 parent 1 branch 14\nsnapshot 20\nraw 21-22"
 	half := func(txid walstream.TXID) time.Time { return archivetest.Time(txid).Add(time.Second / 2) }

@@ -30,8 +30,8 @@ func content(t *testing.T, st store.Store, key string) []byte {
 	return b
 }
 
-// damages returns damaged versions of an object, keyed by a description of the damage. The object is
-// removed (nil), or is truncated or has a bit flipped in one of its parts, such as the header or the index.
+// The damages function returns truncated and bit-flipped variants of an object, keyed by a description. A nil
+// variant stands for a deleted object.
 func damages(rng *rand.Rand, good []byte) map[string][]byte {
 	all := map[string][]byte{"removed": nil}
 	n := len(good)
@@ -113,14 +113,13 @@ func TestEveryDamageIsTold(t *testing.T) {
 	}
 }
 
-// undetectable lists the objects whose removal cannot be detected, because the remainder looks like an
-// earlier state of the archive or like the result of retention.
+// undetectable lists the objects that can be deleted without leaving the archive looking damaged.
 var undetectable = map[string]bool{
 	// Removing one of these segments goes unnoticed, because another compaction level holds the same
 	// transactions.
 	"1/0/2-3": true, "1/1/2-4": true, "1/1/5-10": true, "3/0/11-11": true, "3/1/11-15": true,
-	// Removing this segment leaves a gap that ends at a snapshot. A healthy archive can have such a gap too,
-	// because a primary can skip commits by uploading a snapshot instead.
+	// The loss of this segment goes unnoticed because a snapshot closes the gap. Healthy archives can have such
+	// gaps too.
 	"1/0/4-4":   true,
 	"1/0/11-12": true,                                // Epoch 3 abandoned these transactions.
 	"3/0/17-20": true,                                // Without this segment, the archive merely appears to end earlier.
@@ -147,8 +146,8 @@ func reportsKey(c *restore.Checked, key string) bool {
 	return false
 }
 
-// A flipped bit in an LZ4 block may decompress to the same page, so the embedded checksum still matches.
-// The damage must be detected anyway.
+// Some bit flips in compressed data leave the decompressed pages unchanged. The checksum of the stored bytes
+// must still reveal them.
 func TestAlteredCompressionIsTold(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nraw 2-3")

@@ -118,8 +118,8 @@ func TestCheckComparesObjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	checked, err := source.Check(t.Context(), 1, nil)
-	// Expect three problems. The segment taken from the other database has checksums that conflict with the
-	// snapshot, with epoch 2's segment and with epoch 2's manifest.
+	// Expect three checksum conflicts with the replaced segment: the preceding snapshot, the following segment,
+	// and the next epoch's manifest.
 	if err != nil || len(checked.Problems) != 3 {
 		t.Errorf("%v %v", checked, err)
 	}
@@ -156,9 +156,8 @@ func TestManySegments(t *testing.T) {
 	t.Logf("restored in %s", time.Since(began))
 }
 
-// A restore fails if it applies a segment of another database. The segment overlaps the snapshot, so the
-// two share no boundary at which checksums can be compared. Only the checksum of the restored database
-// reveals the mismatch.
+// A restore must fail if one segment comes from a different database, even if only the checksum of the final
+// result can reveal that.
 func TestRestoreComparesTheResult(t *testing.T) {
 	const script = "epoch 1\nsnapshot 4\nraw 3-6"
 	st, other := store.NewMemory(nil), store.NewMemory(nil)

@@ -89,9 +89,8 @@ func (b *busyArchive) work() {
 	}
 }
 
-// PlanNewest must return the same plan as Source.Plan while listing far fewer objects. It saves work by using
-// an Outline, a record of where the previous plan's objects are. The plans must also match after new epochs,
-// new snapshots and the loss of objects.
+// PlanNewest must return the same plan as Source.Plan while listing far fewer objects. This must hold as the
+// archive grows, changes epochs and loses objects.
 func TestPlanFromOutline(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

@@ -37,9 +37,8 @@ func TestRestorePoints(t *testing.T) {
 	}
 }
 
-// Restore planning must not miss segments at unusually high compaction levels. To save time, planning lists
-// only the parts of the archive that the previous plan's Outline names. If that plan used a segment at level 5,
-// the next listing must include level 5.
+// If a restore plan uses a segment at an unusually high compaction level, the shortened listing for the next
+// plan must include that level.
 func TestOutlineOfHighLevels(t *testing.T) {
 	f := &Folder{Objects: []Object{
 		{Segment: layout.Segment{Level: 5, Min: 2, Max: 9}},

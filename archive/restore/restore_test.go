@@ -244,8 +244,8 @@ func TestPlanNamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-// A restore of the newest state works without the parent epoch's folder if the newest folder has its own
-// snapshot. A restore to a time in the deleted folder fails with ErrTooEarly.
+// The test deletes an old epoch from the archive. The newest state must still be restorable from a later
+// snapshot. A restore to a time in the deleted epoch must fail with ErrTooEarly.
 func TestPlanNeedsNoRetiredParent(t *testing.T) {
 	st := store.NewMemory(nil)
 	w := archivetest.Build(t, st, "app", twoEpochs)
@@ -440,7 +440,8 @@ func TestRestoreWithoutRoom(t *testing.T) {
 	}
 }
 
-// An archive is not a Litestream replica, even if a database is named like one of Litestream's directories.
+// An lsnode archive must not be mistaken for a Litestream replica, even if a database is named like one of
+// Litestream's directories.
 func TestDatabaseNamedLikeReplicaLevel(t *testing.T) {
 	for _, name := range []string{"ltx", "0001"} {
 		st := store.NewMemory(nil)

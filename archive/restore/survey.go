@@ -22,21 +22,18 @@ type Range struct {
 // survey is the listing of all of a database's folders in the archive, one per epoch.
 type survey struct {
 	chain Chain
-	// others holds the readable folders of epochs that were not reached by following the current timeline
-	// backward. An example is an epoch that a failover abandoned.
+	// The readable folders that the newest epoch does not build on, such as that of an epoch abandoned in a
+	// failover.
 	others []*Folder
-	// lost is the error that prevented reading the current timeline back to its start, if any. An old epoch
-	// that is entirely gone is not an error, unless it is needed to restore the newest state.
+	// The lost field is the error from reading an older epoch that the newest one builds on. It stays nil if
+	// that epoch was deleted entirely and is no longer needed.
 	lost error
-	// errs holds the errors from reading epochs that were not reached by following the current timeline
-	// backward.
+	// errs holds the errors from reading epochs that the newest epoch does not build on.
 	errs []error
 }
 
-// survey lists the objects of every archived epoch. It follows the current timeline backward from the newest
-// epoch, and then reads the remaining epochs. Missing or damaged manifests of older epochs are recorded in the
-// result instead of failing the call. An old epoch may be entirely gone because retention deleted it. That
-// counts as a problem only if the newest state cannot be restored without it.
+// The survey method lists the objects of every archived epoch. If an older epoch has a missing or damaged
+// manifest, the problem is recorded in the result instead of failing the call.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {
@@ -96,8 +93,8 @@ func (s *Source) followParents(ctx context.Context, all *survey) error {
 	return nil
 }
 
-// has reports whether the survey already visited the epoch while following the current timeline backward. An
-// epoch also counts as visited if the survey recorded an error for it there.
+// The has method reports whether the given epoch was already read, successfully or not, as the newest epoch or
+// one of its ancestors.
 func (v *survey) has(epoch walstream.Epoch) bool {
 	last := v.chain.last().Manifest
 	return v.lost != nil && last.Parent == epoch ||
@@ -150,12 +147,11 @@ func (c Chain) gaps() []error {
 	return nil
 }
 
-// Holes returns the segments that are missing from the archive folders that were listed for the plan. That
-// listing must have included all objects.
+// Holes returns the gaps between segments of the same compaction level, even if another level covers them. The
+// plan must come from a full listing of the archive.
 //
-// A hole is a gap between two segments of the same compaction level, even if another level has the missing
-// transactions. A gap that ends at a snapshot is ignored, because its transactions may never have been
-// archived.
+// A gap that ends at a snapshot does not count. A primary that cannot upload some commits skips them by
+// uploading a snapshot.
 func (p *Plan) Holes() (all []*Hole) {
 	for i, f := range p.chain {
 		limit := p.chain.limit(i)
@@ -164,9 +160,11 @@ func (p *Plan) Holes() (all []*Hole) {
 	return all
 }
 
-// holes returns the gaps between consecutive objects of each level. Retention deletes only the oldest
-// objects of a level, so such a gap means lost objects. A gap that ends at a snapshot is ignored, because
-// its transactions may never have been archived.
+// The holes method finds lost segments by looking for gaps within each compaction level. Retention cannot cause
+// such gaps, because it deletes oldest first.
+//
+// A gap that ends at a snapshot does not count. A primary that cannot upload some commits skips them by
+// uploading a snapshot.
 func (f *Folder) holes() (all []*Hole) {
 	bridged := map[walstream.TXID]bool{}
 	for _, o := range f.Objects {

@@ -17,15 +17,19 @@ import (
 // Target specifies the point to which a database is restored. The zero value means the end of the archive. At
 // most one of TXID and Time may be set.
 //
-// A TXID beyond the end of the archive, or a time in the future, yields [ErrTooLate]. A past time after the
-// last commit is valid, because an idle database was still in that state. [Plan.Newest] is then true.
+// Commits are archived in batches, and a restore can stop only at the end of a batch or at a snapshot. These
+// are the restore points.
 //
-// A segment is applied as a whole, so a restore can stop only where a segment or snapshot ends. These are the
-// restore points. A TXID between two of them yields [ErrBetween], and the error names both. So does a time in a
-// gap of the archive, which a long archive outage can leave. A time inside a segment normally selects the
-// previous restore point and sets [Plan.Inexact].
+// A TXID must be a restore point. A TXID between two of them yields [ErrBetween]. A TXID beyond the end of the
+// archive yields [ErrTooLate].
 //
-// To get the nearest earlier restore point instead of ErrTooLate or ErrBetween, set [Target.Before].
+// A time normally selects the latest restore point at or before it. [Plan.Inexact] is set if that may omit
+// earlier commits. A time after the last commit selects the newest state.
+//
+// A time in the future yields ErrTooLate. A time for which the archive has lost or skipped commits yields
+// ErrBetween.
+//
+// To get the nearest earlier restore point instead of either error, set [Target.Before].
 type Target struct {
 	TXID walstream.TXID // Restore to the state just after this transaction.
 	Time time.Time      // Restore to the newest restore point committed at or before this time.
@@ -36,12 +40,11 @@ type Target struct {
 	Epoch walstream.Epoch
 }
 
-// boundaryAt returns the TXID of the newest restore point committed at or before t. The chain holds the epochs
-// that have been listed so far. boundaryAt lists older epochs as needed and returns the extended chain.
+// boundaryAt returns the TXID of the newest restore point committed at or before t. It reads older epochs as
+// needed, and returns the chain extended with them.
 //
-// Commit times normally ascend, so the search queries only a few objects. In archives written by earlier lsnode
-// versions, however, times drop where a clock that ran fast was set back. The search starts at the newest
-// objects, so that it prefers the times recorded after such a correction.
+// In archives from earlier lsnode versions, commit times can jump backward after a clock correction. The search
+// starts at the newest objects, so that it prefers the corrected times.
 func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (walstream.TXID, Chain, error) {
 	for i := 0; ; i++ {
 		boundary, err := s.searchByTime(ctx, chain[i].ends(chain.limit(i)), t)
@@ -51,9 +54,8 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 		if chain.last().Manifest.Parent == 0 {
 			return 0, nil, s.timeTooEarly(ctx, chain, t)
 		}
-		// Every restore point so far is later than the target time, so search the preceding epoch. That epoch
-		// may be missing. If the newer epochs can be restored without it, retention has probably deleted it. In
-		// that case, report that the target time is older than the archive.
+		// Continue the search in the preceding epoch. If that epoch is gone but a snapshot has replaced it, it
+		// has probably expired, so report the target time as too early.
 		longer, err := s.extend(ctx, chain)
 		if errors.Is(err, ErrMissing) && chain.suffices(chain.newest(chain.limit(0))) {
 			return 0, nil, errors.Join(s.timeTooEarly(ctx, chain, t), err)
@@ -65,9 +67,10 @@ func (s *Source) boundaryAt(ctx context.Context, chain Chain, t time.Time) (wals
 	}
 }
 
-// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. A time
-// in the past always passes, because the database may have been idle since its last commit. The chain must
-// include all epochs that a restore to the target needs.
+// checkNotPastEnd returns an error wrapping [ErrTooLate] if the target is beyond the end of the archive. It
+// accepts any time in the past, because the database may have been idle since its last commit.
+//
+// The caller must already have read all epochs that the restore needs.
 func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) error {
 	end := chain.newest(math.MaxUint64)
 	if end == 0 || t.TXID <= end && !t.Time.After(time.Now()) {
@@ -90,9 +93,8 @@ func (s *Source) checkNotPastEnd(ctx context.Context, chain Chain, t Target) err
 		at.UTC().Format(time.RFC3339Nano))
 }
 
-// searchByTime returns the last TXID of the newest object in ends that was committed at or before t, or 0
-// if there is none. It searches backward from the newest object with doubling strides, and then does a
-// binary search within the last stride.
+// searchByTime finds the newest of the given objects whose last commit was at or before t. It returns that
+// commit's TXID, or 0 if there is none. It uses an exponential search from the newest object.
 func (s *Source) searchByTime(ctx context.Context, ends []Step, t time.Time) (walstream.TXID, error) {
 	var failed error
 	later := func(i int) bool {

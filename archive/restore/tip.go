@@ -13,11 +13,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// maxUnobserved is how long the cached end of the archive stays valid without a poll. During a longer pause,
-// new segments could be written, compacted and deleted unnoticed.
+// maxUnobserved is the longest pause between polls after which a cached listing of the archive is still
+// trusted. During a longer pause, new segments could be written, compacted and deleted unnoticed.
 //
-// The limit applies only if the cache holds no uncompacted segment. Otherwise a poll can detect such deletions:
-// segments are deleted oldest first, so the cached segment would be gone too.
+// A cache that holds an uncompacted segment is exempt. Segments are deleted oldest first, so that segment's
+// absence would reveal the deletions.
 const maxUnobserved = 2 * time.Minute
 
 // tip caches the end of a database's archive, so that a poll normally lists only the newest objects instead of
@@ -36,10 +36,11 @@ type tip struct {
 	polled time.Time // time of the last poll, without a monotonic reading, so that time spent in system suspend counts too
 }
 
-// Head returns the newest state of the database in the archive destination. Every call checks that the last
-// segment or snapshot still exists, so a vanished archive is not mistaken for an idle one. Polling an idle
-// archive normally takes two small list requests and one request for that object. The error wraps
-// [ErrNoDatabase] or [ErrMissing] if nothing is archived.
+// The Head method returns the newest state of the database in the archive. The error wraps [ErrNoDatabase] or
+// [ErrMissing] if nothing is archived.
+//
+// It contacts the store on every call, so it also notices if the archive has vanished. If nothing has changed,
+// that normally takes three small requests.
 func (t *Trail) Head(ctx context.Context) (Head, error) { return t.head(ctx, false) }
 
 // head polls the archive and returns the database's newest archived state. Listing a large directory is slow on
@@ -111,11 +112,8 @@ func lastRawSteps(objects []Object) []Object {
 	return slices.Clone(objects[max(0, len(objects)-maxRawSteps):])
 }
 
-// readHead returns the database's state at the end of the given segment or snapshot.
-//
-// For a Litestream replica, the state is identified by fingerprints of objects instead of a database checksum.
-// The result then has a fingerprint of the given object, followed by that of the newest snapshot if it is
-// already cached.
+// readHead returns the database's state at the end of the given segment or snapshot. A Litestream replica has
+// no database checksums, so its state is identified by fingerprints of its files instead.
 func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) {
 	h := Head{Manifest: t.folder.Manifest, Position: walstream.Position{Epoch: last.Folder.Manifest.Epoch, TXID: last.Max}}
 	if last.Folder.Litestream() {
@@ -141,10 +139,10 @@ func (s *Source) readHead(ctx context.Context, t *tip, last Step) (Head, error) 
 	return h, nil
 }
 
-// refreshTip brings the cached end of the archive up to date cheaply, by looking for segments uploaded since
-// the last poll. It returns false if the cache must be reloaded from a full listing instead. That happens, for
-// example, if there is a new epoch, or if the last cached object was deleted or replaced. See [Trail.Poll] for
-// the faster search that mayProbe allows.
+// refreshTip updates the cached listing of the archive with the segments uploaded since the last poll. It
+// returns false if a full listing is needed instead, for example after a failover.
+//
+// If mayProbe is true, the store may use a faster search that can miss recent segments.
 func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err error) {
 	tip := t.tip
 	if tip == nil || len(tip.folder.Objects) == 0 && time.Since(tip.polled) > maxUnobserved {
@@ -195,12 +193,12 @@ func (t *Trail) refreshTip(ctx context.Context, mayProbe bool) (valid bool, err 
 	return true, nil
 }
 
-// hasNewSnapshotOrEpoch reports whether the cached end of the archive, t, must be reloaded. That is the case if
-// the archive has a new epoch, or a snapshot beyond the given TXID. For a Litestream replica, any new snapshot
-// requires a reload, because it may start a different history. A new snapshot that requires no reload is
-// recorded in t.
+// hasNewSnapshotOrEpoch reports whether the archive has gained an epoch, or a snapshot beyond the given TXID.
+// For a Litestream replica, any new snapshot counts, because it may start a different history. Other new
+// snapshots are just recorded in t.
 //
-// One listing finds both, because snapshots and newer epochs sort after all segments of the cached epoch.
+// A single listing suffices, because the keys of snapshots and newer epochs sort after the current epoch's
+// segments.
 func (s *Source) hasNewSnapshotOrEpoch(ctx context.Context, t *tip, end walstream.TXID) (bool, error) {
 	prefix, snapshots := s.database+"/", t.folder.Level(layout.LevelSnapshot)
 	if t.folder.Litestream() {

@@ -40,9 +40,8 @@ type Trail struct {
 	probe probe.Tail
 }
 
-// avoided is a set of archive objects that may be damaged and are left out of restore plans. When an
-// incremental update of a replica fails on damaged data, the set is reset to all objects that the update used.
-// A successful download clears the set.
+// The avoided type is a set of archive objects that a failed download suggests may be damaged. Restore plans
+// leave them out until a download succeeds.
 type avoided struct {
 	keys map[string]bool
 	why  error
@@ -51,12 +50,13 @@ type avoided struct {
 // NewTrail returns a Trail for the database that s reads.
 func NewTrail(s *Source) *Trail { return &Trail{source: s} }
 
-// Next polls the archive and returns a plan that updates a replica from the given position. It combines
-// [Trail.Head] and [Trail.Plan]. If the replica is ahead of an lsnode archive, the error wraps [ErrBehind]. A
-// Litestream backup never yields ErrBehind.
+// Next polls the archive and returns a plan that updates a replica from the given position. The results are
+// those of [Trail.Plan].
 //
-// Next does not check which cluster wrote the archive. A caller that needs this check must call Head and
-// compare the clusters itself.
+// The error wraps [ErrBehind] if the replica is ahead of the archive, unless the archive was written by
+// Litestream.
+//
+// Next does not check which cluster wrote the archive. For that, call [Trail.Head] and compare the clusters.
 func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	head, err := t.Head(ctx)
 	if err != nil {
@@ -68,13 +68,13 @@ func (t *Trail) Next(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return t.Plan(ctx, at)
 }
 
-// Plan returns a plan that brings a replica from the given position to the state that [Trail.Head] last
-// returned, or to a newer one. It returns nil if the replica is at that state. The zero position means that
-// there is no replica. Plan does not check that the state is newer than the replica.
+// The Plan method returns a plan that updates a replica from the given position to the archive's newest known
+// state. The plan is nil if the replica is already there. Pass the zero position if there is no replica.
 //
-// The plan is normally incremental: it has only the segments after the position. If that is impossible, the
-// plan restores the entire database, and the second result holds the reason. That result is nil if a full
-// restore is chosen only because it is the smaller download. Errors are those of [Source.Plan].
+// The caller must make sure that the archive is not older than the replica.
+//
+// The plan normally downloads only the missing transactions, unless the entire database is smaller. If a full
+// download is unavoidable, the second result says why. Errors are those of [Source.Plan].
 func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	if tip := t.tip; tip != nil && !at.IsZero() {
 		if tip.head.Is(at) {
@@ -93,9 +93,8 @@ func (t *Trail) Plan(ctx context.Context, at walstream.Position) (plan *Plan, wh
 	return plan, why, nil
 }
 
-// Write downloads the objects of a plan from Plan or Next and writes their pages to w; see the function
-// [Write]. If an incremental update fails on damaged data, the Trail remembers every object that the update
-// used. It plans the retry without those objects.
+// Write downloads the objects of a restore plan and writes their pages to w, like the function [Write]. If
+// updating a replica fails on damaged data, the next plan avoids the objects involved.
 func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options) (Result, error) {
 	r, err := Write(ctx, t.source.store, plan, w, o)
 	if err == nil {
@@ -109,11 +108,11 @@ func (t *Trail) Write(ctx context.Context, plan *Plan, w io.WriterAt, o Options)
 	return r, err
 }
 
-// next returns the segments that bring a replica from the given position to the newest archived state. If
-// segments alone cannot do that, it returns the reason why a full restore is needed.
+// The next method returns the segments that bring a replica from the given position to the newest archived
+// state. If that is impossible, it returns the reason.
 //
-// Do not call next for a replica that is already up to date. If the archive has nothing after the replica's
-// TXID, next reports that their histories have diverged.
+// The replica must differ from that state. An archive with no later transactions is therefore taken to be on
+// another timeline.
 func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	if at.IsZero() {
 		return nil, ErrNoCopy
@@ -135,8 +134,8 @@ func (c Chain) next(at walstream.Position) (steps []Step, why error) {
 	return c.segmentPath(at.TXID, end)
 }
 
-// incrementalPlan returns a plan that applies the given segments to a replica at the given TXID, or nil if
-// there are no segments.
+// incrementalPlan returns a plan that applies the given segments on top of a replica's current TXID. It returns
+// nil if there are no segments.
 func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step) *Plan {
 	if len(steps) == 0 {
 		return nil
@@ -144,9 +143,8 @@ func (c Chain) incrementalPlan(database string, at walstream.TXID, steps []Step)
 	return &Plan{Database: database, After: at, TXID: steps[len(steps)-1].Max, Newest: true, Steps: steps, chain: c}
 }
 
-// planFromChain plans the update of a replica from a new listing of the archive. It is the slow path of
-// [Trail.Plan], used when the cached segments are not enough. It lists the newest epoch first, and older epochs
-// only as needed.
+// planFromChain is the slow path of [Trail.Plan]. It lists the archive again instead of relying on the last
+// poll, and reads older epochs only as needed.
 func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan *Plan, why, err error) {
 	chain, err := t.source.chain(ctx, 0)
 	if err != nil {
@@ -167,9 +165,8 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	}
 	steps, why := t.avoid.without(chain).next(at)
 	if ahead, _ := chain.next(at); len(ahead) > 0 && (errors.Is(why, ErrLeft) || errors.Is(why, ErrBegunAnew)) {
-		// The archive has newer segments, but they were left out because a download of them found damage.
-		// Without them, the archive seems to have nothing after the replica's position, which looks like a
-		// diverged history. Report the real cause, the damage.
+		// The archive only seems to have diverged from the replica, because we are ignoring segments that may
+		// be damaged. Report the damage instead.
 		return nil, nil, t.avoid.why
 	}
 	if why == nil {
@@ -186,8 +183,7 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 		}
 	}
 	plan, err = MakePlan(t.source.database, t.avoid.without(chain), math.MaxUint64)
-	// Segments are missing after the replica's position. If a full restore cannot get past that position
-	// either, it is pointless, so report the missing segments.
+	// A full restore would not move the replica forward, so report the missing segments instead.
 	if err == nil && errors.Is(why, ErrMissing) && plan.TXID <= at.TXID {
 		err = why
 	}
@@ -197,8 +193,7 @@ func (t *Trail) planFromChain(ctx context.Context, at walstream.Position) (plan 
 	return plan, why, nil
 }
 
-// without returns the chain minus the objects that are suspected of being damaged. It does not modify the
-// original chain.
+// The without method returns the archive listing c minus the objects suspected of damage. It does not modify c.
 func (a avoided) without(c Chain) Chain {
 	if a.why == nil {
 		return c

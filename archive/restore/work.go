@@ -18,9 +18,8 @@ import (
 type objectWork struct {
 	*opened
 	index *ltxfile.Index
-	// owned records which pages of this segment or snapshot to write to the restored database. The file is
-	// processed in chunks, and each chunk has a bitmap with one bit per page. A bit is clear if a newer file
-	// has that page or the database has shrunk.
+	// Bitmaps that mark which of this object's pages belong in the restored database, one bitmap per chunk.
+	// Pages that were later overwritten or truncated are not marked.
 	owned []bitmap
 	pages uint32         // Number of index entries read so far for the current chunk.
 	sums  []ltxfile.Sums // checksums of each chunk, set by the worker that processes it
@@ -98,9 +97,8 @@ func (w *worker) do(ctx context.Context, t task) error {
 	return nil
 }
 
-// processPage decompresses a page. If owned is true, this version of the page belongs in the restored database,
-// so processPage adds it to the worker's write buffer and to the database checksum. Otherwise the page is
-// decoded only to verify the object.
+// processPage decompresses one page of a segment or snapshot. If the boolean is true, the page goes into the
+// restored database. Otherwise it is obsolete, and is decoded only for checksum verification.
 func (w *worker) processPage(step Step, no uint32, owned bool) error {
 	dst := w.page
 	if owned {

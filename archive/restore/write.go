@@ -91,8 +91,8 @@ func (p *Plan) name() string {
 	return p.Database
 }
 
-// execution is one run of a plan. One goroutine decides which object supplies each page, while others
-// prefetch objects and decode their chunks.
+// execution holds the state of one running restore. One goroutine picks the newest version of each page, while
+// others download and decompress the data.
 type execution struct {
 	store   store.Store
 	plan    *Plan
@@ -154,9 +154,8 @@ func (e *execution) claim(ctx context.Context, tasks chan<- task) error {
 	return e.complete()
 }
 
-// checkOrder checks that o is consistent with the object that follows it in the plan, given as the second
-// argument. They must have the same page size and, if adjacent, matching database checksums. If no object
-// follows, checkOrder records o as the newest object and checks that the database has pages.
+// checkOrder checks that archive object o is consistent with the next newer object of the restore, in page size
+// and database checksum. If there is no newer object, it records o as the newest.
 func (e *execution) checkOrder(o, newer *opened) error {
 	if newer == nil {
 		e.newest = o
@@ -172,9 +171,8 @@ func (e *execution) checkOrder(o, newer *opened) error {
 	return adjacent(o.step, o.contents, newer.step, newer.contents)
 }
 
-// adjacent checks that two consecutive archive files fit together: the second must start with the database
-// checksum that the first ends with. Each file is followed by its metadata in the arguments. The check is
-// skipped if their TXIDs are not consecutive, or if either has no recorded checksums.
+// The adjacent function checks that segment b starts with the database checksum at which a ends. It skips the
+// check if their TXIDs are not consecutive or a checksum is unknown.
 func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) error {
 	if b.Min != a.Max+1 || !before.Recorded() || !after.Recorded() || before.Post == after.Pre {
 		return nil
@@ -183,9 +181,10 @@ func adjacent(a Step, before layout.Contents, b Step, after layout.Contents) err
 		after.Pre)
 }
 
-// claimObject reads an object's page index and decides which of its pages to write: those that no newer object
-// contains and that lie within the final database size. The goroutines that decode the pages normally verify
-// the object afterward. An object without pages never reaches them, so claimObject verifies it directly.
+// claimObject reads an object's page index and decides which pages to restore from it. It skips pages that a
+// newer object contains or that were later truncated.
+//
+// An object without pages is verified here, because it produces no tasks for the workers.
 func (e *execution) claimObject(ctx context.Context, o *opened, done func()) (*objectWork, error) {
 	work := &objectWork{opened: o, done: done}
 	size := e.newest.header.Commit

@@ -14,7 +14,7 @@ type Fault struct {
 	Kind Kind   // Request kind to match; empty matches all kinds. Replace counts as KindPut.
 	Key  string // path.Match pattern for the key (for List, the prefix); empty matches all
 	Skip int    // number of matching calls to let through first
-	// Times is how many matching calls to affect, not counting the skipped ones. Zero means no limit.
+	// The Times field limits how many calls the fault is injected into. Zero means no limit.
 	Times int
 
 	// The remaining fields say what happens to an affected call. Their effects can be combined.

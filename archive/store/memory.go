@@ -18,8 +18,7 @@ import (
 
 var _ Store = (*Memory)(nil)
 
-// Memory is an in-memory store for tests, with fault injection. Its Directory method returns false, so the
-// archive names its objects as it does on S3.
+// Memory is an in-memory store for tests, with fault injection. It uses the same key layout as S3.
 type Memory struct {
 	observer Observer
 	faults   faults

@@ -10,9 +10,9 @@ import (
 // clockKey names an object that is written only to read back its modification time.
 const clockKey = probePrefix + "clock"
 
-// Now returns the current time on the store's server, by writing an empty object and reading its
-// modification time. This takes three store calls. For a directory store it returns the zero time, because
-// there the writer sets the file times.
+// The Now function returns the current time on the store's server, by writing an empty object and reading its
+// modification time. This takes three store calls. A directory store has no clock of its own, so the result is
+// then zero.
 func Now(ctx context.Context, s Store) (time.Time, error) {
 	if s.Directory() {
 		return time.Time{}, nil

@@ -28,8 +28,8 @@ func withBarrier(ctx context.Context, writes int) context.Context {
 	return context.WithValue(ctx, barrierKey{}, m)
 }
 
-// InParts reports whether ctx belongs to a write by [CheckRace]. The store should then send the body in two
-// parts and call [PartSent] between them, so that the racing writes overlap.
+// InParts reports whether ctx belongs to [CheckRace], which needs two uploads to overlap in time. If so, the
+// store should send the body in two parts and call [PartSent] between them.
 func InParts(ctx context.Context) bool { return ctx.Value(barrierKey{}) != nil }
 
 // PartSent pauses an upload partway, so that the concurrent writes of [CheckRace] overlap. A store calls it
@@ -41,8 +41,7 @@ func PartSent(ctx context.Context) {
 		return
 	}
 	switch pending := m.pending.Add(-1); {
-	// All the competing uploads have already paused here once. This call comes from a retry, which need not
-	// wait.
+	// The barrier has already opened. This is a retried upload, which need not wait.
 	case pending < 0:
 		return
 	case pending == 0:
@@ -79,8 +78,8 @@ func CheckRace(ctx context.Context, s Store) error {
 	if s.Directory() {
 		return nil
 	}
-	// Start with a read. The S3 store needs one response to detect Google Cloud Storage under a custom host
-	// name, whose conditional writes use other headers.
+	// This cleanup must come first, because it sends a read. The response tells the S3 client whether the
+	// server is Google Cloud Storage, which needs different headers for conditional writes.
 	if err := sweepProbes(ctx, s); err != nil {
 		return fmt.Errorf("probe %s: %w", s.URL(), err)
 	}
@@ -110,7 +109,8 @@ func race(ctx context.Context, s Store, key string) error {
 		versions, errs := replaceTwice(ctx, s, key, version)
 		// A race in which the store throttles both writes proves nothing, so repeat it once after a pause.
 		if busy := new(BusyError); errors.As(errs[0], &busy) && errors.As(errs[1], &busy) {
-			if err := Pause(ctx, 2*time.Second); err != nil { // at least one second
+			// Pause waits one to two seconds, long enough for a store that allows one write per second.
+			if err := Pause(ctx, 2*time.Second); err != nil {
 				return err
 			}
 			versions, errs = replaceTwice(ctx, s, key, version)

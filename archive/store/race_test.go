@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// throttledStore rejects writes to a key for a second after the key was created. It ignores the version in all
-// later writes.
+// throttledStore rejects writes to a key for a second after the key was created. After that, it wrongly accepts
+// every conditional write.
 type throttledStore struct {
 	store.Store
 	mu      sync.Mutex
@@ -32,7 +32,8 @@ func (s *throttledStore) Replace(ctx context.Context, key, version string, conte
 	return "next", nil
 }
 
-// CheckRace repeats a race in which both writes were throttled, because that race proves nothing.
+// CheckRace tests a store with two concurrent conditional writes. If the store throttles both, it must try
+// again instead of declaring the store correct.
 func TestRaceBothThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &throttledStore{Store: store.NewMemory(nil), created: map[string]time.Time{}}

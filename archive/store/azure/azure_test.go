@@ -94,9 +94,8 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// Check and CheckRace pass on a correct server. Both fail if the server ignores write conditions such as
-// If-Match. Only CheckRace fails if the server evaluates the conditions before reading the body and never
-// again.
+// TestTryOut checks that the store's self-tests detect broken conditional writes. store.Check catches a server
+// that ignores the conditions. store.CheckRace also catches one that evaluates them too early.
 func TestTryOut(t *testing.T) {
 	for conditions, want := range map[azuretest.Conditions][2]bool{
 		azuretest.Enforced: {true, true}, azuretest.Early: {true, false}, azuretest.Ignored: {false, false},

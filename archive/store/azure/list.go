@@ -16,9 +16,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// errUnsorted means that the pages of a listing are not in key order. This can happen in an account with a
-// hierarchical namespace, which lists "a/b" before "a-b". List sorts each page, so it returns this error only
-// if a page ends between two such names. The archive has no such names within a database's directory.
+// errUnsorted means that Azure returned a listing out of key order. Accounts with a hierarchical namespace can
+// do this, because they list "a/b" before "a-b". The keys within a database's directory do not trigger it.
 var errUnsorted = errors.New("the service does not list blobs in name order; " +
 	"use a storage account without a hierarchical namespace (Data Lake)")
 
@@ -81,9 +80,9 @@ func (l listing) form() int {
 	return 0
 }
 
-// startKey returns the name at which to start a listing that needs only the keys greater than the given key.
-// The result "" means the beginning. A delimited listing has one entry per subdirectory, so for a key inside a
-// subdirectory it starts at that subdirectory's name.
+// startKey returns the name at which a listing can start without missing any key after the given one. The
+// result "" means the beginning. For a delimited listing, a key inside a subdirectory yields the subdirectory's
+// name.
 func (l listing) startKey(after string) string {
 	rest, ok := strings.CutPrefix(after, l.prefix)
 	if !ok {
@@ -99,11 +98,10 @@ func (l listing) startKey(after string) string {
 }
 
 // probeStartFrom tests whether the service honors the startFrom query parameter, by requesting a listing that
-// starts at key. The key must exist and must not be the first under the prefix. If the response starts with
-// key, later listings use the parameter.
+// starts at key. If it does, later listings use the parameter. The key must exist and must not be the first
+// under the prefix.
 //
-// A service might instead read startFrom as relative to the prefix. For some keys, both readings can give the
-// same response, so probeStartFrom skips the test for those keys.
+// The test is skipped if it could also pass on a service that treats startFrom as relative to the prefix.
 func (s *Store) probeStartFrom(ctx context.Context, l listing, key string) {
 	l.from, l.limit = l.startKey(key), 1
 	if l.from != key || strings.TrimPrefix(key, l.prefix) >= s.name(key) {

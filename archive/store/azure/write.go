@@ -107,8 +107,8 @@ func (s *Store) putBlocks(ctx context.Context, key string, body store.Body, meta
 	_, err = client.CommitBlockList(ctx, ids, &blockblob.CommitBlockListOptions{Metadata: encodeMeta(meta),
 		AccessConditions: ifVersion("")})
 	if code(err) == bloberror.InvalidBlockList {
-		// The service no longer has the uploaded blocks. It discards them when another writer creates the blob,
-		// so check whether the blob exists now.
+		// Azure discards our uploaded blocks if another writer creates the blob first. If that is what
+		// happened, report ErrExists.
 		if _, statErr := s.head(ctx, key); statErr == nil {
 			return fmt.Errorf("commit block list: %w", store.ErrExists)
 		}

@@ -45,9 +45,8 @@ func (s *Store) Anchored(key string) *Store {
 	return &Store{path: s.path, observer: s.observer, anchor: key}
 }
 
-// openRoot opens the store's directory for an operation on key. If s.anchor is set, it names an object that
-// exists whenever the disk is mounted. While that object is missing, openRoot returns [store.ErrNotMounted] for
-// every other key.
+// openRoot opens the store's directory for an operation on key. If a marker object is configured but missing,
+// it assumes an unmounted disk and returns [store.ErrNotMounted]. Operations on the marker itself are exempt.
 func (s *Store) openRoot(key string) (*os.Root, error) {
 	anchored := s.anchor != "" && key != s.anchor
 	root, err := os.OpenRoot(s.path)

@@ -8,10 +8,10 @@
 //   - An object is created by link(2) of a synced file, after its metadata is durable. It is therefore either
 //     complete, with its metadata, or absent.
 //   - A link never overwrites, so exactly one of several creators wins, even if locks do not work across hosts.
-//   - An unmounted disk can be told from an empty store, if the caller names an object that must always exist;
-//     see [Store.Anchored]. While that object is absent, operations on other keys fail with
-//     [store.ErrNotMounted].
 //   - No path escapes the directory, even through symbolic links.
+//
+// An unmounted disk looks like an empty store. To detect it, the caller can name a marker object with
+// [Store.Anchored]. While the marker is missing, operations on other objects fail with [store.ErrNotMounted].
 //
 // Reads never write, so they work on read-only media.
 package dir

@@ -38,8 +38,8 @@ func sweep(root *os.Root) error {
 // writers in any process, until unlock is called or this process exits. The lock file is never removed.
 func (w *writeOp) lock(ctx context.Context, key string) (unlock func() error, err error) {
 	first, _, nested := strings.Cut(key, "/")
-	// Each store.Check writes an object with a new name. Those objects share one lock, so that lock files do
-	// not accumulate.
+	// Lock files are never removed, and store.Check uses a new object name each time. Give all those objects
+	// one lock file, so that lock files do not pile up.
 	if !nested && strings.HasPrefix(first, "lsnode-check-") {
 		first = "lsnode-check"
 	}

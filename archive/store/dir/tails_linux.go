@@ -41,9 +41,8 @@ type tail struct {
 	names map[string]bool
 }
 
-// names returns the entry names that a listing of the open directory f needs, using the cache if possible. The
-// listing starts at the name given in "from"; [files.Wanted] defines which entries it needs. The dir argument
-// is the directory's path in the store.
+// The names method reads the entry names of the open directory f, from a cache if possible. It omits metadata
+// files and names that sort before the last argument.
 func (t *tails) names(f *os.File, dir, from string) ([]string, error) {
 	if from != "" {
 		if names, ok, err := t.watched(f, dir, from); ok {
@@ -67,10 +66,8 @@ func (t *tails) markLarge(dir string) {
 	t.large[dir] = true
 }
 
-// watched is the cached path of [tails.names]. It returns the entry names of the open directory f from the
-// cache, and reads the directory only if the cache does not cover the request. A directory can be cached if an
-// earlier listing found it to be large and inotify can watch it. For any other directory, ok is false and
-// nothing is read.
+// The watched method returns a directory's entry names from a cache that inotify keeps current, filling the
+// cache if necessary. It returns false if the directory is not known to be large or cannot be watched.
 func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -99,8 +96,8 @@ func (t *tails) watched(f *os.File, dir, from string) (names []string, ok bool, 
 		}
 		return slices.DeleteFunc(slices.Collect(maps.Keys(c.names)), unwanted), true, nil
 	}
-	// Fill the cache by reading the directory. inotify is already watching it, so a change that this read
-	// misses is queued as an event. The next call applies that event to the cache.
+	// Read the directory and cache its entry names. No concurrent change is lost, because inotify is already
+	// watching.
 	if names, _, err = scan(f, from); err == nil && len(names) < maxTailNames {
 		c := &tail{from: from, names: map[string]bool{}}
 		for _, name := range names {

@@ -184,8 +184,8 @@ func (b *requestBody) Read(p []byte) (int, error) {
 type splitBody struct {
 	io.ReadCloser
 	ctx context.Context
-	// first is how many bytes remain in the first half of the request body. When it reaches zero, the upload
-	// pauses once, and first becomes negative.
+	// The number of bytes left to send before the pause in the middle of the body. It is negative after the
+	// pause.
 	first int64
 }
 

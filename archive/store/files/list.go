@@ -21,9 +21,9 @@ func List(ctx context.Context, read func(dir string) ([]fs.DirEntry, error), pre
 	return ListFrom(ctx, readAll, prefix, after, delimited, yield)
 }
 
-// Wanted reports whether a directory entry may be needed by a listing that starts partway through the
-// directory, at the name given in "from". Metadata files and entries that sort before that start are not
-// needed. The entry may be a subdirectory, so its name is compared with a "/" appended.
+// Wanted reports whether a listing that starts at the second argument may need the named directory entry. An
+// entry that sorts slightly earlier can qualify, because it may be a subdirectory with later keys inside. Files
+// that hold an object's metadata never qualify.
 func Wanted(name, from string) bool {
 	if name < from && (!strings.HasPrefix(from, name) || from[len(name):] > "/") {
 		return false
@@ -31,9 +31,9 @@ func Wanted(name, from string) bool {
 	return !strings.HasSuffix(name, metaSuffix)
 }
 
-// ListFrom is like [List], but makes it cheap to poll a large directory for new files. It tells the read
-// callback at which name in each directory the listing starts, or passes "" for the whole directory. The
-// callback may use [Wanted] to leave out the entries that the listing does not need.
+// ListFrom is like [List], but makes it cheap to poll a large directory for new files. Its callback also
+// receives a starting name, or "" for the whole directory. The callback may omit the entries that [Wanted]
+// rejects.
 func ListFrom(ctx context.Context, read func(dir, from string) ([]fs.DirEntry, error), prefix, after string,
 	delimited bool, yield func(store.Object, error) bool) error {
 	l := lister{ctx: ctx, readDir: read, prefix: prefix, after: after, delimited: delimited, yield: yield}

@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store/files"
 )
 
-// A listing has no gap if objects are created while the directory is read. To achieve this, List reads the
-// directory twice. Here the first read sees objects 1 and 3 but misses 2, and the second sees 1 to 4. List must
-// return 1, 2 and 3. It omits 4, because the second read could also have missed an object created after 3.
+// A listing must have no gap, even if files are created while it runs. List therefore reads the directory
+// twice. The second read may fill gaps, but must not add files beyond the end of the first.
 func TestListWhileObjectsCome(t *testing.T) {
 	reads := [][]string{{"1", "3"}, {"1", "2", "3", "4"}}
 	read := func(string) ([]fs.DirEntry, error) {

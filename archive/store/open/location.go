@@ -131,7 +131,8 @@ func parseBucket(u *url.URL, noun, hint string) (Location, error) {
 	if l.Bucket == "" || u.Opaque != "" {
 		return Location{}, urlError("the %s is missing; use %s://%s/prefix", noun, u.Scheme, noun)
 	}
-	// If the secret in KEY:SECRET@BUCKET contains a slash, the rest of the secret is parsed as the path.
+	// Catch credentials in the URL. If the secret in KEY:SECRET@BUCKET contains a slash, the "@" ends up in the
+	// path.
 	if strings.Contains(l.Path, "@") {
 		return Location{}, urlError("the prefix must not contain @, and credentials in the URL would be exposed; %s", hint)
 	}

@@ -38,9 +38,8 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between switches to new credentials. A rejected request is retried if new
-// credentials are available. An IAM role can issue new credentials on every reload, so without this limit a
-// request that is simply forbidden would be retried in vain.
+// renewEvery is the minimum interval between switches to new credentials. It keeps requests that are simply
+// forbidden from triggering a reload and a retry every time.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {
@@ -68,8 +67,7 @@ func (k *credentialReloader) renew(ctx context.Context, renewal int) bool {
 	if err != nil {
 		return false
 	}
-	// If the current credentials cannot be retrieved, old stays empty. The reloaded credentials then differ
-	// from it and are used.
+	// Ignore this error. If the current credentials are unavailable, any reloaded ones count as new.
 	old, _ := k.source.Retrieve(ctx)
 	now, err := cfg.Credentials.Retrieve(ctx)
 	if err != nil || now.AccessKeyID == old.AccessKeyID && now.SecretAccessKey == old.SecretAccessKey &&

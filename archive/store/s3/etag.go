@@ -5,13 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// etags tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires
-// quotes, but Ceph and its derivatives treat a quoted ETag as a mismatch. The first successful replacement
-// shows which form works.
+// etags tracks whether the server expects the ETag in If-Match with or without quotes. HTTP requires quotes,
+// but Ceph rejects them. Replace tries both forms until one has succeeded.
 //
-// Until then, a rejection may be due to the quotes, so Replace retries without them. It first checks that
-// the object still has the expected version, because a server that cannot parse an unquoted ETag might
-// ignore the condition and overwrite the object.
+// A server that cannot parse an unquoted ETag might write unconditionally. So Replace checks the object's
+// version itself before it tries that form.
 type etags struct{ form atomic.Int32 }
 
 const (
@@ -22,8 +20,8 @@ const (
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
-// format returns etag without its quotes if the server is known to need that. Otherwise it returns etag
-// unchanged.
+// The format method prepares an ETag for the If-Match header. It removes the quotes if this server is known to
+// reject them.
 func (e *etags) format(etag string) string {
 	if e.form.Load() == etagsBare {
 		return unquote(etag)

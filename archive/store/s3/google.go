@@ -31,9 +31,11 @@ type google struct {
 	detected atomic.Bool // set once the server is identified as Google's
 }
 
-// detectEndpoint recognizes Google Cloud Storage by a host name in googleapis.com. Google needs its own headers
-// for conditional writes. Behind any other host name, it is recognized only once it has sent a response. A
-// caller that uses such a name must therefore read from the store before its first conditional write.
+// detectEndpoint recognizes Google Cloud Storage by a host name in googleapis.com. This matters because Google
+// uses its own headers for conditional writes.
+//
+// With a custom host name, only a response can identify Google. Callers must then do a read before their first
+// conditional write.
 func (g *google) detectEndpoint(endpoint string) {
 	if u, err := url.Parse(endpoint); err == nil &&
 		(u.Hostname() == "googleapis.com" || strings.HasSuffix(u.Hostname(), ".googleapis.com")) {

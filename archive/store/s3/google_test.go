@@ -170,7 +170,8 @@ func TestCloudStorage(t *testing.T) {
 	}, storetest.Options{Large: 6 << 20})
 }
 
-// CheckRace passes even if it sends the store's first request, before the server is known to be Google's.
+// Google Cloud Storage needs its own headers for conditional writes. CheckRace must pass even on a new client
+// that has not yet recognized the server as Google's.
 func TestCloudStorageRaceFirst(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

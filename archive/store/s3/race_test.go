@@ -14,9 +14,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// earlyCheckServer is a faulty S3 server that evaluates a write's If-Match or If-None-Match condition before
-// reading the body. After reading the body, it evaluates the condition again only for the header named in the
-// recheck field.
+// earlyCheckServer simulates an S3 server with a race condition. It checks a conditional write before reading
+// the body, so two overlapping writes can both succeed.
 type earlyCheckServer struct {
 	// recheck names the conditional header, such as If-None-Match, that the server evaluates a second time
 	// after reading the request body. If it is empty, the server rechecks nothing.
@@ -32,7 +31,7 @@ type earlyCheckServer struct {
 func (h *earlyCheckServer) conditionMet(r *http.Request) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	// A request that creates an object has no If-Match header, so it passes only if the object has no ETag yet.
+	// For a create request, If-Match is empty, which equals the ETag of an object that does not exist.
 	return h.etags[r.URL.Path] == r.Header.Get("If-Match")
 }
 
@@ -81,8 +80,8 @@ func TestRaceOneWriteASecond(t *testing.T) {
 	}
 }
 
-// CheckRace detects a server that evaluates conditions only before reading the body, as Versity's gateway
-// did before 1.8.0. Such a server handles sequential writes correctly but accepts two concurrent ones.
+// TestRace checks that CheckRace rejects a server on which two concurrent compare-and-swap writes can both
+// succeed. Versity's gateway had this bug before 1.8.0.
 func TestRace(t *testing.T) {
 	if err := store.CheckRace(t.Context(), open(t, options(serverEndpoint(t)))); err != nil {
 		t.Errorf("Versity's gateway: %v", err)

@@ -38,9 +38,8 @@ func (s *signer) signerFor(secret string) *v4.Signer {
 
 const (
 	acceptEncoding = "Accept-Encoding"
-	// tigrisStrict is the header that asks Tigris to serve reads and evaluate conditions against the latest
-	// write in any region. Tigris may run under any host name, so the header is sent to every custom endpoint
-	// except Google's.
+	// tigrisStrict is the header that requests strong consistency from Tigris, an S3-compatible service. A host
+	// name does not reliably identify Tigris, so other custom endpoints may receive the header too.
 	tigrisStrict = "X-Tigris-Consistent"
 )
 

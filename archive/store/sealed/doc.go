@@ -1,27 +1,25 @@
-// Package sealed wraps a store and encrypts its objects with age (https://age-encryption.org).
+// Package sealed wraps a store and encrypts its objects in the "age" file format (https://age-encryption.org).
 //
 //	Put(key, body, meta) ─▶ age header: recipients, hash of the key  ─┐
 //	                        nonce, 64 KiB chunks encrypted on demand ─┼▶ store
 //	                        encrypted metadata                       ─┘
 //	Get(key, range)      ◀─ the chunks that cover the range
 //
-// Each object is an ordinary age file that "age -d" can decrypt. Its header has one extra entry, which is
-// protected by the header's MAC. The entry holds the SHA-256 of the object's name, so that one object cannot be
+// Each object is an ordinary file that "age -d" can decrypt. Its header has one extra entry, which is protected
+// by the header's MAC. The entry holds the SHA-256 of the object's name, so that one object cannot be
 // substituted for another. It also holds a fingerprint of the recipients, the public keys that the object was
 // encrypted for.
 //
 // Names, sizes and times remain visible. Content and metadata are encrypted, the latter because its checksums
 // would leak information about the content.
 //
-// The archive has one directory per epoch, written by one primary. If that primary encrypts, it uses the same
-// recipients for the whole directory. A later primary re-uploads missing objects there only if it has the same
-// recipients. All headers in a directory therefore have the same length. An archive may have both encrypted and
-// unencrypted directories.
+// The archive has one directory per epoch. Each directory is either unencrypted, or encrypted for one set of
+// recipients. A later primary re-uploads missing objects there only if it has the same recipients. All headers
+// in a directory therefore have the same length.
 //
-// A listing must report plaintext sizes, which follow from the stored size and the header length. Instead of
-// reading every object's header, it reads only the header of the directory's manifest, epoch.json. That header
-// stands for the whole directory, so it must not change when the manifest is rewritten.
+// A listing needs that length to compute plaintext sizes. It reads the length from one object, the directory's
+// manifest (epoch.json). The manifest keeps its header when it is rewritten.
 //
-// Age guarantees integrity but does not authenticate the writer. Anyone with write access to the store can
-// forge data if they know a recipient, or by adding an entire unencrypted directory.
+// The encryption guarantees integrity but does not authenticate the writer. Anyone with write access to the
+// store can forge data if they know a recipient, or by adding an entire unencrypted directory.
 package sealed

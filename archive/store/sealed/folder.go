@@ -31,10 +31,8 @@ func manifestOf(key string) string {
 	return layout.EpochFolder(database, epoch, false).Manifest()
 }
 
-// folderOf returns the encryption state of the epoch directory that contains key. It returns nil if key is
-// outside any epoch directory. It also returns nil if the directory's manifest is not cached and is
-// missing, is empty or has a truncated age header. Such a manifest does not show whether the directory is
-// encrypted, so callers must inspect each object.
+// folderOf returns the encryption state of the epoch directory that contains key. It returns nil if there is no
+// such directory, or no intact manifest to judge by. Callers must then inspect the object itself.
 func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	manifest := manifestOf(key)
 	if manifest == "" {
@@ -55,8 +53,8 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	}
 	var h *header
 	if o.raw != nil {
-		// Keep the manifest's age header even if it cannot be decrypted. Its length is enough to compute the
-		// plaintext sizes of the directory's objects. A later Get of the manifest reports the decryption error.
+		// Keep the encryption header even if it cannot be decrypted. Listings need only its length, which they
+		// subtract from object sizes. A later Get reports the decryption error.
 		if h, err = s.unlock(o, manifest, nil); err != nil {
 			h = &header{raw: o.raw}
 		}
@@ -64,16 +62,14 @@ func (s *Store) folderOf(ctx context.Context, key string) (*folder, error) {
 	return s.cacheFolder(manifest, h), nil
 }
 
-// cacheFolder caches h as the age header of an epoch directory's manifest (epoch.json), and returns the
-// directory's encryption state. A nil h means that the manifest has no age header, so the directory
-// counts as unencrypted. However, a directory that is already cached as encrypted stays so.
+// cacheFolder caches and returns the encryption state of a directory, given the encryption header of its
+// manifest. A nil header means unencrypted, unless the directory is already known to be encrypted.
 func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if cached := s.folders[manifest]; h == nil && cached != nil && cached.manifest != nil {
-		// This directory's manifest was encrypted when it was cached, but now has no encryption header. It must
-		// have been truncated or overwritten. The segments in the directory are still encrypted, so keep the
-		// cache entry.
+		// We know that this directory is encrypted. A manifest that has lost its encryption header is just
+		// damaged, so keep treating the directory as encrypted.
 		return cached
 	}
 	f := &folder{manifest: h}
@@ -81,8 +77,8 @@ func (s *Store) cacheFolder(manifest string, h *header) *folder {
 	return f
 }
 
-// cachedHeader returns the cached age header of an epoch directory's manifest (epoch.json). It returns nil if
-// no header is cached or the header could not be decrypted.
+// cachedHeader returns the cached encryption header of the given manifest file. It returns nil if none is
+// cached or the header could not be decrypted.
 func (s *Store) cachedHeader(manifest string) *header {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -111,12 +107,11 @@ func (s *Store) fetchHeader(ctx context.Context, key string) (_ *object, attrs s
 	return start, attrs, err
 }
 
-// unlock decrypts an object's age header. It returns nil if the object is not encrypted. The error wraps
-// [store.ErrSealed] if no private key fits, and [store.ErrDamaged] if the header fails verification.
+// unlock decrypts an object's encryption header. It returns nil if the object is not encrypted. The error wraps
+// [store.ErrSealed] if no configured key can decrypt it, and [store.ErrDamaged] if the header is corrupt.
 //
-// If f is not nil, it describes the object's directory, and two more cases count as damage:
-//   - The directory is encrypted, but the object is not.
-//   - No private key fits the object, although one fits the directory's manifest (epoch.json).
+// If f is not nil, it describes the object's directory. An object that is not encrypted like the rest of that
+// directory can then count as damaged too.
 func (s *Store) unlock(o *object, key string, f *folder) (*header, error) {
 	if o.raw == nil {
 		if f != nil && f.manifest != nil {
@@ -141,9 +136,8 @@ func (s *Store) Encrypted(ctx context.Context, manifest string) (bool, error) {
 	return f != nil && f.manifest != nil, err
 }
 
-// Current reports whether an epoch's directory was encrypted for exactly the recipients (public keys) that s is
-// configured with. It judges by the directory's manifest (epoch.json), and returns false if that file is
-// missing, is not encrypted, or cannot be decrypted.
+// The Current method reports whether the given manifest file is encrypted for exactly the public keys that s
+// uses now. It returns false if the file is missing or cannot be decrypted.
 func (s *Store) Current(ctx context.Context, manifest string) (bool, error) {
 	f, err := s.folderOf(ctx, manifest)
 	if err != nil || f == nil || f.manifest == nil || f.manifest.fileKey == nil {

@@ -69,8 +69,8 @@ func TestKeyAddedLater(t *testing.T) {
 	}
 }
 
-// A truncated manifest does not make its directory count as unencrypted. Reads return no ciphertext, and the
-// manifest is encrypted again when it is repaired.
+// If an encrypted directory's manifest is truncated, its other objects must still be decrypted. Replacing the
+// manifest must encrypt it again.
 func TestTruncatedManifest(t *testing.T) {
 	for _, size := range []int{0, 40} {
 		keys, m := newKeys(t), store.NewMemory(nil)

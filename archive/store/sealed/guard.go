@@ -14,10 +14,9 @@ import (
 type guarded struct{ store.Store }
 
 // Guard wraps a store for a caller that has no decryption keys. It makes Get of an encrypted object fail with
-// an error that wraps [store.ErrSealed]. Without Guard, the object would appear corrupt.
+// [store.ErrSealed], so that the object is not mistaken for corrupt data.
 //
-// Guard sends no extra requests. It therefore detects encryption only if the requested range includes the
-// object's first 22 bytes, which identify an age file.
+// This works only for reads that include the object's first 22 bytes. Other reads return ciphertext.
 func Guard(st store.Store) store.Store { return guarded{st} }
 
 // Get implements [store.Store].

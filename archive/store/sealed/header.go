@@ -56,8 +56,8 @@ func nameSum(name string) string {
 	return encode(sum[:])
 }
 
-// ownRecipient is a pseudo-recipient that makes age add lsnode's own entry (ownStanza) to a header. It also
-// captures the symmetric file key that age generates for the object.
+// ownRecipient is a hook into the encryption library, disguised as a recipient. It adds lsnode's own entry to
+// the encryption header, and captures the object's symmetric key.
 type ownRecipient struct {
 	keys    *Keys
 	name    string

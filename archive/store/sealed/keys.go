@@ -36,9 +36,9 @@ const maxIdentityFileSize = 1 << 20
 // them. It is safe for concurrent use.
 type Keys struct {
 	recipients []age.Recipient // Public keys to encrypt for; empty if the caller only decrypts.
-	// labels holds the properties of the public keys, such as "postquantum", as the age encryption library
-	// reports them. The library requires all recipients of a file to have the same labels. lsnode adds a dummy
-	// recipient to each file (ownRecipient), which must therefore report these labels too.
+	// labels holds the properties that the encryption library reports for the public keys, such as
+	// "postquantum". The library rejects recipients with differing labels, so ownRecipient must report the same
+	// ones.
 	labels []string
 	names  string   // The recipients' public keys, sorted, deduplicated and joined by newlines.
 	files  []string // paths of the private key files

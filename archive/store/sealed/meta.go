@@ -11,13 +11,14 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// An object's metadata is encrypted as a whole and stored as a single metadata entry. The entry's value is a
-// nonce followed by the encrypted JSON, in Base64. Its name is one of these constants, and says which key
-// decrypts it:
-//   - metaByFolder: the key of the manifest (epoch.json) in the object's directory. That key is cached, so Stat
-//     need not read the object itself.
-//   - metaByOwn: the object's own key. This applies to manifests, to objects that have no manifest, and to
-//     objects written by Replace.
+// An object's metadata is encrypted as a whole and stored under one of these two names. The value is a nonce
+// followed by the encrypted JSON, in Base64.
+//
+// Most objects use metaByFolder, which is encrypted with the secret of their directory's manifest file. That
+// secret is cached, so Stat need not read the object.
+//
+// metaByOwn is encrypted with the object's own secret. It is used for manifests, for objects that have no
+// manifest, and by Replace.
 //
 // The timestamp in the metadata is also stored in plaintext, because file system stores use it as the file's
 // modification time.
@@ -41,9 +42,9 @@ func sealMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.
 	return encryptMeta(meta, name, fileKey, folder)
 }
 
-// encryptMeta encrypts an object's metadata map, even an empty one. The returned map holds the ciphertext under
-// a single name, plus the timestamp in plaintext if there is one. The folder argument is true if fileKey
-// belongs to the manifest of the object's directory rather than to the object itself.
+// encryptMeta encrypts an object's metadata into a single entry, even if the metadata is empty. Any timestamp
+// is also kept in plaintext. The boolean says whether fileKey is shared by the whole directory or is the
+// object's own.
 func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	text, err := json.Marshal(meta)
 	if err != nil {
@@ -62,9 +63,8 @@ func encryptMeta(meta store.Meta, name string, fileKey []byte, folder bool) (sto
 	return sealed, store.CheckMeta(sealed)
 }
 
-// openMeta decrypts an object's metadata, reversing [encryptMeta]. If the map has no ciphertext under the name
-// that the folder argument selects, it is returned unchanged. If there is ciphertext but fileKey is nil, the
-// result is nil.
+// openMeta decrypts an object's metadata. The other arguments must be the same as for [encryptMeta].
+// Unencrypted metadata is returned unchanged. Encrypted metadata yields nil if fileKey is nil.
 func openMeta(meta store.Meta, name string, fileKey []byte, folder bool) (store.Meta, error) {
 	value, ok := meta[metaKey(folder)]
 	if !ok {

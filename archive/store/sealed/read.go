@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// nearStart is the largest read offset for which Get fetches an object's age header and the requested range in
-// a single request.
+// nearStart is the largest read offset for which Get fetches an object's encryption header and the requested
+// range in a single request.
 const nearStart = 4 * chunkSize
 
 // maxObjects is the maximum number of cached object headers.
@@ -76,9 +76,8 @@ func (s *Store) Get(ctx context.Context, key string, offset, length int64) (io.R
 		if r != nil {
 			return r, attrs, nil
 		}
-		// There is no reader yet, so try again. Empty attributes mean that this attempt fetched only the
-		// object's encryption header, which the next attempt uses. Attributes that are set mean that the object
-		// was replaced, so its cached header must be dropped.
+		// This attempt returned no data, so try again. If it returned attributes, the object was replaced, and
+		// its cached encryption header is stale.
 		if attrs.Key != "" {
 			o = nil
 		}
@@ -100,9 +99,8 @@ func (s *Store) cacheObject(key string, o *object) {
 	s.objects[key] = o
 }
 
-// getUncached reads and caches an object's age header. If the object is encrypted and the requested range
-// starts near its beginning, the same request fetches that range too. Otherwise the returned reader is nil, and
-// the caller must fetch the range with getCached.
+// getUncached reads and caches an object's encryption header. Where it can, it reads the requested range in the
+// same request. If the returned reader is nil, the caller must fetch the range with getCached.
 func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	want span) (_ io.ReadCloser, _ store.Object, _ *object, err error) {
 	chunkOffset := int64(maxHeader + nonceSize)
@@ -147,9 +145,10 @@ func (s *Store) getUncached(ctx context.Context, key string, f *folder,
 	return body, plain, o, nil
 }
 
-// open decrypts an object's encryption header and prepares to decrypt its content. f describes the object's
-// epoch directory and may be nil. All objects in such a directory are encrypted for the same public keys, so
-// their headers have the same length. open reports a header of another length as damage.
+// The open method decrypts an object's encryption header and prepares to decrypt its content.
+//
+// If f is not nil, it describes the object's directory, in which all headers must have the same length. Any
+// other length counts as damage.
 func (s *Store) open(o *object, key string, f *folder) (err error) {
 	if o.header, err = s.unlock(o, key, f); err != nil {
 		return err
@@ -176,8 +175,8 @@ func (s *Store) describe(attrs store.Object, f *folder, o *object) (store.Object
 	return describe(attrs, f, o.header)
 }
 
-// getCached reads a range of an object, using the age header cached in o. The returned reader is nil if the
-// object was replaced after o was cached.
+// getCached reads a range of an object, using the encryption header cached in o. The returned reader is nil if
+// the object has since been replaced.
 func (s *Store) getCached(ctx context.Context, key string, f *folder, o *object,
 	want span) (io.ReadCloser, store.Object, error) {
 	if o.raw == nil {

@@ -53,8 +53,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 	if err != nil {
 		return fail(err)
 	}
-	// When recreating a lost or damaged manifest, reuse its cached age header. The metadata of the directory's
-	// other objects is encrypted with a key derived from that header.
+	// When recreating a manifest, reuse its cached encryption header. A new header would have a new key, which
+	// could not decrypt the metadata of the existing segments.
 	if cached := s.cachedHeader(manifest); key == manifest && cached != nil {
 		h = cached
 	}
@@ -86,8 +86,8 @@ func (s *Store) Put(ctx context.Context, key string, content store.Body, meta st
 // Replace implements [store.Store]. Encryption enlarges the content, so Replace accepts less than
 // [store.MaxReplace] bytes.
 //
-// Readers learn from an epoch's manifest how the other objects in its directory are encrypted. Replacing a
-// manifest therefore keeps its encryption header, and an unencrypted manifest stays unencrypted.
+// An epoch.json file keeps its encryption header, or stays unencrypted. Readers rely on that header to read the
+// other objects in the same directory.
 func (s *Store) Replace(ctx context.Context, key, version string, content []byte, meta store.Meta) (string, error) {
 	if err := cmp.Or(store.CheckKey(key), store.CheckReplace(content), store.CheckMeta(meta)); err != nil {
 		return "", err
@@ -121,13 +121,11 @@ func (s *Store) Replace(ctx context.Context, key, version string, content []byte
 	if err != nil {
 		return fail(err)
 	}
-	// Some object stores keep the old metadata if a replacement has none. That metadata may be encrypted with
-	// the old content's key, which would make the object unreadable. So always send encrypted metadata, even if
-	// meta is empty.
+	// Send encrypted metadata even if meta is empty. Otherwise some object stores keep the old metadata, which
+	// the new key cannot decrypt.
 	//
-	// File system stores are the exception: they remove the old metadata themselves, so empty metadata is not
-	// sent. Sending it would add a race, because these stores write metadata and content in separate steps. A
-	// reader between the steps would get the new metadata with the old content's key.
+	// File system stores do not need this, because they remove the old metadata. They also write metadata and
+	// content separately, so a reader could see a mismatched pair.
 	seal := encryptMeta
 	if s.Directory() {
 		seal = sealMeta
@@ -152,7 +150,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	if f == nil {
 		start, attrs, err := s.fetchHeader(ctx, key)
 		if errors.Is(err, store.ErrDamaged) && key == manifestOf(key) {
-			return o, nil // The caller needs the version to replace the damaged manifest.
+			// Stat must succeed even for a damaged manifest, because replacing the manifest requires its
+			// current version.
+			return o, nil
 		}
 		if err != nil {
 			return store.Object{}, fmt.Errorf("stat %s: %w", key, err)
@@ -168,9 +168,9 @@ func (s *Store) Stat(ctx context.Context, key string) (store.Object, error) {
 	return o, nil
 }
 
-// describe converts an object's stored size and metadata to their plaintext values. This requires an encryption
-// header. describe takes it from the object's directory f, or uses the object's own header if f is nil. If the
-// chosen header is nil, the object is not encrypted and is returned unchanged.
+// describe converts an object's stored size and metadata to their plaintext values. It uses the encryption
+// header cached for the whole directory, or the object's own header if f is nil. An unencrypted object is
+// returned unchanged.
 func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	h, inFolder := own, f != nil && o.Key != manifestOf(o.Key)
 	if f != nil {
@@ -185,9 +185,8 @@ func describe(o store.Object, f *folder, own *header) (store.Object, error) {
 	return o, err
 }
 
-// List implements [store.Store]. It reports plaintext sizes, so it must know the length of each object's
-// encryption header. That length is the same throughout an epoch's directory, so List reads and caches only the
-// header of the directory's manifest. For an object without a manifest, it reads the object's own header.
+// List implements [store.Store]. It reports plaintext sizes, which requires reading encryption headers. Within
+// an epoch's directory, one cached header normally serves for all objects.
 func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) iter.Seq2[store.Object, error] {
 	return func(yield func(store.Object, error) bool) {
 		for o, err := range s.Store.List(ctx, prefix, after, delimited) {

@@ -18,9 +18,8 @@ func (k keepsMeta) Replace(ctx context.Context, key, version string, content []b
 	return k.Store.Replace(ctx, key, version, content, meta)
 }
 
-// Some servers keep an object's old metadata if a replacement has none. The replacement is encrypted with a new
-// key, which cannot decrypt that old metadata. The object must stay readable on such a server. store.Check
-// performs such a replacement and reads the object back.
+// Some servers keep an object's old metadata if a replacement has none. An encrypted object must stay readable
+// after such a replacement, although its key has changed.
 func TestStoreKeepsOldMetadata(t *testing.T) {
 	recipient, file := newKey(t)
 	s := sealed.New(keepsMeta{store.NewMemory(nil)}, load(t, []string{recipient}, []string{file}))

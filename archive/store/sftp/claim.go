@@ -24,15 +24,14 @@ const (
 	maxBreaks     = 3
 )
 
-// claim is one writer's attempt to change an object. The writer stages its files in the directory new/ID/ID,
-// where ID is unique to the attempt. It then locks the object by renaming new/ID to claim/KEY, where KEY is a
-// hash of the object's key. The rename fails while claim/KEY contains another writer's staging directory.
+// A claim is one attempt to change an object. It owns a directory of temporary files, which also serves as its
+// lock on the object. The package comment describes the locking protocol.
 type claim struct {
 	store   *Store
 	session *session
 	id      string
-	// outer is the parent of the staging directory. The writer locks the object by renaming this parent to the
-	// object's lock path, and then updates outer.
+	// The parent of the directory that holds this writer's temporary files. Once the lock is acquired, this is
+	// the object's lock directory.
 	outer string
 	dir   string // directory that holds the staged files
 }
@@ -69,9 +68,8 @@ func (s *Store) newClaim(c *session, key string) (*claim, error) {
 	return k, nil
 }
 
-// path returns the path of a file in this writer's staging directory. The directory also marks this writer as
-// the holder of the object's lock. Another writer may remove it to break the lock, after which renames from or
-// to the path fail.
+// The path method returns the path of a file in this writer's temporary directory. The directory disappears if
+// another writer breaks our lock.
 func (k *claim) path(name string) string { return path.Join(k.dir, name) }
 
 // claimOf returns the path of the directory that serves as the lock for key.
@@ -147,8 +145,8 @@ func (c *session) holder(at string) (string, error) {
 // leftovers, as they do after a crash.
 func (k *claim) release() {
 	k.session.discard(k.dir)
-	// Remove the enclosing directory, which served as the object's lock. If another writer has taken the lock
-	// meanwhile, the directory is not empty, and the removal fails harmlessly.
+	// Also remove the parent directory. If another writer is now using it as a lock, it is not empty, and the
+	// removal fails harmlessly.
 	_ = k.session.RemoveDirectory(k.outer)
 }
 
@@ -173,8 +171,8 @@ func (c *session) discard(dir string) {
 func (k *claim) abandon(c *session, key string) {
 	for _, outer := range []string{k.store.path(path.Join(newDir, k.id)), k.store.claimOf(key)} {
 		c.discard(path.Join(outer, k.id))
-		// If another writer holds the object's lock, the lock directory is not empty, and this removal fails
-		// harmlessly.
+		// Remove the parent directory if it is now empty. A directory that another writer uses as its lock is
+		// not empty, so it survives.
 		_ = c.RemoveDirectory(outer)
 	}
 }

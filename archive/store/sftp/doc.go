@@ -1,22 +1,25 @@
 // Package sftp stores objects as files on an SFTP server, which small teams often already have. It needs no
 // shell on the server and works in a chroot.
 //
+// SFTP has no locks that are released when their holder dies. A writer therefore locks an object with a
+// directory, called a claim.
+//
 //	Put, Replace, Delete ─▶ claim ─┐
 //	Get, Stat, List ───────────────┴─▶ withRetry ─▶ session: one SSH connection,
 //	                                                many concurrent requests
 //
 // The directory layout is that of package files, so package dir, Litestream and ordinary file tools can read
-// it. In addition to the objects, it contains:
+// it. Writers use two more kinds of directories. Below, ID identifies one write attempt, and KEY is a hash of
+// the object's key.
 //
-//	DIR/~lsnode/sftp/new/ID/ID/…     files being staged by writer ID
-//	DIR/~lsnode/sftp/claim/KEY/ID/…  the same directory ID/, while ID installs or
-//	                                 removes an object; KEY is a hash of its key
+//	DIR/~lsnode/sftp/new/ID/ID/…     a writer's files before it locks the object
+//	DIR/~lsnode/sftp/claim/KEY/ID/…  the same files while it holds the lock
 //
 // # Mutual exclusion between hosts
 //
-// SFTP has no locks that are released when their holder dies, so a writer locks an object with a directory,
-// called a claim. A writer acquires a claim by renaming new/ID to claim/KEY. The file system rejects the rename
-// unless the target is absent or empty, so a claim contains at most one ID/.
+// A writer acquires a claim by renaming new/ID to claim/KEY. The inner directory ID/ moves along and identifies
+// the holder. The file system rejects the rename unless the target is absent or empty, so a claim has at most
+// one holder.
 //
 // Every change to an object's files is a rename out of claim/KEY/ID/ (new content or metadata) or into it (a
 // file to delete). The rename fails unless ID still holds the claim at that instant. It is therefore safe to

@@ -37,8 +37,8 @@ func (c *session) exists(name string) (bool, error) {
 	return true, nil
 }
 
-// checkAnchor detects an unmounted disk: it returns [store.ErrNotMounted] if the object named by
-// Options.Anchor is missing. It skips the check if Options.Anchor is empty or equal to key.
+// checkAnchor detects an unmounted disk. It returns [store.ErrNotMounted] if the marker object named by
+// Options.Anchor is missing. Operations on the marker itself are exempt, so that it can be created.
 func (s *Store) checkAnchor(c *session, key string) error {
 	if s.options.Anchor == "" || key == s.options.Anchor {
 		return nil

@@ -64,9 +64,8 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 	return in.sync()
 }
 
-// remove deletes a file, if it exists, but only while this writer holds the object's lock. The writer has a
-// private staging directory, and other writers break its lock by deleting that directory. remove therefore
-// moves the file into the staging directory before deleting it. If the lock is lost, the move fails.
+// remove deletes a file, if it exists, but only while this writer holds the object's lock. It first moves the
+// file into the writer's lock directory, which fails if the lock has been lost.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -82,9 +82,8 @@ func (c *session) closeAsync(f *sftp.File) {
 	go func() { _ = f.Close() }() // The goroutine cannot leak: Close returns at the latest when the connection closes.
 }
 
-// open opens an object and reads its metadata, which is in a separate file. It reads the metadata before and
-// after opening the object, and retries if the two reads differ. That check protects against a concurrent Put
-// or Delete, because Put writes the metadata first and Delete removes it last.
+// The open method opens an object and reads its metadata from a separate file. A concurrent Put or Delete could
+// mismatch the two, so it retries if the metadata changes while the object is being opened.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
 		f, consistent, err := s.openOnce(c, key)
@@ -131,9 +130,8 @@ func (s *Store) openOnce(c *session, key string) (f *file, consistent bool, err 
 	return f, true, f.addMeta(after)
 }
 
-// confirmNoMeta reports whether the object exists and has no metadata file. A reader calls it after finding no
-// metadata file both before and after opening the object. That alone proves nothing: another writer may have
-// created the object and its metadata just before the open, and deleted both just after it.
+// confirmNoMeta checks again that an object exists and has no metadata file. A reader may have missed the
+// metadata because the object was created and deleted while being opened.
 func (s *Store) confirmNoMeta(c *session, key string) (bool, error) {
 	if exists, err := c.exists(s.path(key)); err != nil || !exists {
 		return false, err

@@ -25,13 +25,13 @@ const (
 	maxTailEntries = 4096 // maximum number of entries cached per directory
 )
 
-// tails caches the last entries of large directories. Reading an unchanged directory then takes one request
-// instead of one per hundred files. The zero value is ready to use, and it is safe for concurrent use.
+// tails caches the last entries of large directories, where polls look for new files. Reading an unchanged
+// directory then takes one request instead of one per hundred files. The zero value is ready to use, and it is
+// safe for concurrent use.
 //
-// A directory counts as unchanged as long as its modification time stays the same. However, two changes in
-// quick succession can get the same modification time. A listing is therefore reused only if it started at
-// least timeStep after the client first saw that modification time. The clocks of client and server need not
-// agree.
+// Changes are detected by the directory's modification time, which is coarse. A listing is therefore reused
+// only if that time had already been stable for timeStep when the listing began. The clocks of client and
+// server need not agree.
 type tails struct {
 	mu    sync.Mutex
 	byDir map[string]tail
@@ -84,9 +84,8 @@ func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 		return entries, nil
 	}
 	next := tail{modified: last.modified, seen: last.seen, size: len(all), from: from}
-	// SFTP gateways to object stores do not update a directory's modification time, so they would make a cached
-	// listing look current. A file that is much newer than its directory reveals such a server. Cache the
-	// entries only if there is no such file.
+	// The cache relies on the directory's modification time, which some SFTP gateways never update. Do not
+	// cache the entries if a file is much newer than its directory.
 	if !slices.ContainsFunc(all, func(e fs.FileInfo) bool { return e.ModTime().After(last.modified.Add(maxSkew)) }) {
 		next.read, next.entries = started, entries
 	}
@@ -106,8 +105,7 @@ func (t *tails) size(dir string) int {
 	return t.byDir[dir].size
 }
 
-// wanted filters directory entries into a new slice. It omits metadata files and names that sort before the
-// from argument; see [files.Wanted].
+// The wanted function returns a new slice with the directory entries that [files.Wanted] accepts.
 func wanted(all []fs.FileInfo, from string) (entries []fs.FileInfo) {
 	for _, e := range all {
 		if files.Wanted(e.Name(), from) {

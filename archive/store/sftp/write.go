@@ -77,7 +77,7 @@ func (s *Store) Replace(ctx context.Context, key, old string, content []byte, me
 	if err != nil {
 		return "", err
 	}
-	// The callback below, which may be retried, sends the object's new version here once the write succeeds.
+	// This channel carries the new version string out of the callback, which runs in another goroutine.
 	versions := make(chan string, 1)
 	err = s.withClaim(ctx, key, func(c *session, k *claim) error {
 		at := time.Now()
@@ -187,11 +187,11 @@ func (s *Store) delete(ctx context.Context, key string) error {
 	})
 }
 
-// withClaim runs f, which changes the object with the given key. It gives f a new directory for temporary files
-// and removes the directory afterward. f must lock the object by calling acquire before it changes the object.
+// withClaim runs f as an attempt to change one object, and removes the attempt's temporary files afterward. f
+// must lock the object with claim.acquire before changing it.
 //
-// If the connection is lost or another writer breaks the lock, withClaim retries f with a new directory. If the
-// last attempt loses its connection, its directory is left behind.
+// If the connection or the lock is lost, withClaim retries f from scratch. Temporary files remain if the last
+// attempt loses its connection.
 func (s *Store) withClaim(ctx context.Context, key string, f func(*session, *claim) error) error {
 	var before *claim // The previous attempt's staging directory, which a retry cleans up.
 	_, err := withRetry(ctx, s, func(c *session) (struct{}, error) {
