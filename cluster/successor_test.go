@@ -54,8 +54,8 @@ func TestSwitchoverAvoidsFullDisks(t *testing.T) {
 	}
 	w.neverPrimary(full)
 
-	// Fill the disks of all followers. A switchover must now be refused, because the current primary is the
-	// better choice. StepDown is for a primary that cannot stay, so it must hand over anyway.
+	// Fill the disks of all followers. An ordinary switchover must now be refused. A primary that is shutting
+	// down calls StepDown instead, which must hand over regardless.
 	old := w.primary()
 	for _, n := range w.others(old) {
 		n.setFull(true)

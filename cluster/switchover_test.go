@@ -30,8 +30,8 @@ func TestSwitchover(t *testing.T) {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		t.Logf("round %d: %s to %s within %v", round, old.name, to, time.Since(began))
-		// On a busy machine a failover may follow immediately, so look for the target among all new primaries, not
-		// only the current one.
+		// Look for the requested node among all primaries since the switchover. On a busy machine, a failover
+		// may already have replaced it.
 		history := asked.c.State().History
 		if !slices.ContainsFunc(history[before:], func(r state.Term) bool { return r.Node != old.id && (to == "" || r.Node == target.id) }) {
 			t.Errorf("round %d: terms are %v, want %q after %s", round, history, to, old.name)
@@ -115,7 +115,8 @@ func TestSwitchoverPrefers(t *testing.T) {
 func TestSwitchoverAwaitsThePreferred(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
-	// A switchover waits one lease duration plus two seconds for the highest-priority follower to catch up.
+	// A longer lease makes the switchover wait longer for the preferred follower, which gives that follower
+	// enough time to catch up.
 	w.timing.Lease = 5 * time.Second
 	first := w.add("n1", nil)
 	bootstrapApp(w, first)

@@ -125,10 +125,11 @@ func TestWitnessStandsBy(t *testing.T) {
 	w.checkAcked(w.primary())
 }
 
-// TestLastPrimaryIsAwaited checks that a host does not take over if it may lack the last primary's newest
-// commits. The second host is down while the primary keeps writing, with its lease granted by a witness that
-// stores no data. Then the primary and the witness crash. Even across restarts, the second host must wait until
-// the primary returns or an operator removes it.
+// TestLastPrimaryIsAwaited checks that a follower does not take over if it may lack the newest commits.
+//
+// The cluster has two hosts and a witness, which votes but stores no data. The follower goes down, and the
+// primary writes alone and then crashes. The follower must wait, even across restarts, until that primary is
+// back or has been removed.
 func TestLastPrimaryIsAwaited(t *testing.T) {
 	t.Parallel()
 	w, first, second, witness := startTwoWithWitness(t, cluster.TimingLAN())

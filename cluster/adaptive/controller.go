@@ -29,8 +29,8 @@ type Controller struct {
 	member  *member.Member
 	config  Config
 	started time.Duration
-	// stalls queues at most one report to send to the Raft leader. The report says that this node lost the
-	// primary role while a lease renewal was late.
+	// The stalls channel holds at most one pending report to the Raft leader that a late lease renewal cost
+	// this node the primary role.
 	stalls chan stall
 
 	mu          sync.Mutex         // held while the leader decides whether to change the cluster's lease timing
@@ -67,9 +67,8 @@ func (c *Controller) Run(ctx context.Context) {
 		changed := c.member.Changed()
 		if timing := c.member.Timing(); timing != applied {
 			applied = timing
-			// A voter grants no lease longer than a maximum stored on its disk. Limit raises that maximum in
-			// the background if necessary; its result is not needed here. Starting now gives the write a chance
-			// to finish before the primary requests the longer lease.
+			// Call Limit only for its side effect: it starts saving the new lease duration to disk. This node
+			// cannot grant a longer lease until that is done, so start before the primary asks for one.
 			c.config.Voter.Limit(timing.Lease)
 			if err := c.member.RetimeRaft(); err != nil {
 				c.config.Logger.Error("apply timing level", "timing", timing.Level(), "error", err)

@@ -3,8 +3,8 @@
 // timing levels: lan, medium and wan. Each change of level is committed through Raft, and every node then
 // adjusts its timers.
 //
-// Only the Raft leader changes the level. The primary observes its own lease renewals. If it loses its role
-// while they are late, it reports that to the next leader.
+// The primary, which is also the Raft leader, measures its lease renewals and changes the level. A late renewal
+// can cost the primary its role. The former primary then reports the delay to the new Raft leader.
 //
 // Before a change, the leader asks all members for their timing settings. If a member runs an older version,
 // the level stays as it is, because that member would exit on reading the change. If a voter was started with a

@@ -58,18 +58,16 @@ func (c *Controller) pollLocked(ctx context.Context) {
 	}
 }
 
-// decide returns the change of the cluster's lease duration to commit, or nil if there is none. The caller may
-// propose a change, based on how late lease renewals have been. The error says why a change is not possible
-// now.
+// decide returns how the cluster's lease duration should change, or nil if it should not. The caller may
+// propose a change. An error explains why no change is possible now.
 //
-// A member that was started with a fixed --timing value overrides the proposal, unless it is configured as a
-// nonvoter. If several members have fixed values, the shortest lease wins. A voter can grant a shorter lease
-// than its own setting, but not a longer one.
+// A member's fixed --timing value overrides the proposal, unless that member is configured not to vote. Among
+// several fixed values the shortest wins, because no voter grants a longer lease than its own setting.
 func decide(s *state.State, settings map[string]setting, wanted *state.TimingChange) (*state.TimingChange, error) {
 	var (
 		newest, recorded = s.Timing()
-		// explicit is the member whose fixed --timing value decides the cluster's lease duration, if any. Among
-		// several, it is the one with the shortest lease. Members configured as nonvoters are ignored.
+		// Of the members with a fixed --timing value, this is the one with the shortest lease. Members
+		// configured not to vote are ignored.
 		explicit state.Node
 		unknown  error
 		anyAuto  bool
@@ -90,9 +88,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	}
 	level := lease.LevelOf(settings[explicit.ID].Lease)
 	switch {
-	// A member that has not reported its timing might run an old version, which would exit on reading a timing
-	// change. So the cluster's first change must wait for that member. Later changes need not wait: the first
-	// one showed that all members are new enough, and old versions cannot join after it.
+	// Old versions exit on reading a Raft entry that changes the lease duration. Before the first such entry,
+	// every member must therefore have responded. After it, old versions can no longer join.
 	case unknown != nil && !recorded:
 		return nil, unknown
 	case explicit.ID != "" && (!recorded && !anyAuto || newest.Fixed && newest.Level == level):
@@ -100,9 +97,8 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	case explicit.ID != "":
 		return &state.TimingChange{Level: level, Fixed: true, Cause: state.TimingSetting,
 			Reason: fmt.Sprintf("%s runs with --timing %s", explicit.Name, level)}, nil
-	// The lease duration is pinned because some member once reported a fixed --timing value. No known setting
-	// is fixed now, but a member that has not responded may still have one. Keep the pin until all members have
-	// responded.
+	// A member's fixed --timing value has locked the lease duration. Do not unlock it while some member has not
+	// responded, because that member may still use the flag.
 	case newest.Fixed && unknown != nil:
 		return nil, unknown
 	case newest.Fixed:
@@ -112,10 +108,9 @@ func decide(s *state.State, settings map[string]setting, wanted *state.TimingCha
 	return wanted, nil
 }
 
-// changeLocked commits a change of the cluster's lease duration, if one is due. The caller may propose a change
-// and names the timing level that the proposal starts from. The proposal is dropped if the cluster has left
-// that level. The members' fixed --timing values can override the proposal, or cause a change without one; see
-// [decide].
+// changeLocked commits a new lease duration for the cluster if [decide] calls for one. The caller may propose a
+// change, together with the level that it believes is current. If that level is outdated, the proposal is
+// ignored.
 func (c *Controller) changeLocked(ctx context.Context, from lease.Level, wanted *state.TimingChange) error {
 	s := c.member.State()
 	was := c.level()

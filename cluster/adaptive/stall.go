@@ -14,21 +14,22 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// A stall is a report that a primary lost its role while a lease renewal was late. The Raft leader may respond
-// by lengthening the lease. The report is kept only in memory, so a primary that crashed sends none. A longer
-// lease would not have helped that primary.
+// A stall is a former primary's report that it lost its role while waiting for a late lease renewal. The Raft
+// leader may respond by lengthening the lease.
+//
+// Reports are not saved to disk, because a longer lease does not help against crashes.
 type stall struct {
 	Name  string        `json:"name"`  // the node's name
 	Level lease.Level   `json:"level"` // the lease duration preset in force when the primary lost its role
 	Delay time.Duration `json:"delay"` // how late the lease renewal was when the primary lost its role
-	// Age is how long before the sending of this report the lease renewal became late.
+	// Age is the time from the start of the delay until this report was sent.
 	Age   time.Duration `json:"age"`
 	began time.Duration
 }
 
-// Deposed queues a report for the Raft leader, saying that this node lost the primary role while a lease
-// renewal was late by the given delay. The leader may then lengthen the lease. Nothing is queued if this node's
-// timing is fixed, if the lease is already at its maximum, or if an earlier report is still queued.
+// Deposed is called when this node has lost the primary role while waiting for a late lease renewal. If the
+// lease can still grow, it queues a report of the delay for the Raft leader. At most one report is queued at a
+// time.
 func (c *Controller) Deposed(delay time.Duration) {
 	level := c.member.Timing().Level()
 	if !c.config.Timing.Auto || level == lease.LevelWAN {
@@ -71,10 +72,9 @@ func (c *Controller) report(ctx context.Context, s stall) {
 	}
 }
 
-// raiseAfter lengthens the cluster's lease after a primary lost its role because a lease renewal was late. It
-// runs on the Raft leader, which receives the former primary's report. It does nothing if the lease is already
-// long enough, so a repeated report is harmless. It also does nothing if too many voters were down for a
-// quorum, because a longer lease would not have helped.
+// raiseAfter runs on the Raft leader when a former primary reports that a late lease renewal cost it its role.
+// It lengthens the lease if that would have helped, which is not the case if a quorum of voters was not
+// running. A repeated report is harmless.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err
@@ -93,9 +93,10 @@ func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, err
 			s.Delay.Round(10*time.Millisecond))})
 }
 
-// quorumSurvived reports whether a quorum of the voters has been up for longer than the given duration. The
-// caller passes the time since a primary's lease renewals became late, to tell a slow network from voters that
-// were down. The archive and nodes of older versions report no uptime, and count as up.
+// quorumSurvived reports whether a quorum of the voters has been running for longer than the given duration. If
+// not, an outage explains a late lease renewal better than a slow network does.
+//
+// The archive and nodes of older versions report no uptime, and count as running.
 func quorumSurvived(voters []string, settings map[string]setting, age time.Duration) bool {
 	running := 0
 	for _, id := range voters {

@@ -14,8 +14,8 @@ const granularity = 100 * time.Millisecond
 // together. Each process has its own origin, so that different processes do not all wake at the same time.
 var origin = time.Now()
 
-// After is like [time.After] for a task that runs every d. It fires at the next multiple of d since process
-// start, so the wait is at most d. Timers whose interval is d or a divisor of d fire at the same moment.
+// After is like [time.After] for a task that runs every d, but may fire sooner. It fires at the next multiple
+// of d since process start, so that periodic tasks share CPU wakeups.
 func After(d time.Duration) <-chan time.Time { return time.After(untilNext(time.Since(origin), d)) }
 
 // AfterAmong is like [After], but spreads tasks over the interval d. Thousands of tasks would monopolize the
@@ -35,5 +35,6 @@ func Later(d time.Duration) time.Duration {
 	return d + untilNext(passed+d, granularity)
 }
 
-// untilNext returns how much must be added to the first argument to reach the next higher multiple of d.
+// untilNext returns the time until the next tick of a clock that ticks every d and has been running for the
+// given time.
 func untilNext(passed, d time.Duration) time.Duration { return d - (passed%d+d)%d }

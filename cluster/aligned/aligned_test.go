@@ -40,8 +40,8 @@ func TestWaits(t *testing.T) {
 	})
 }
 
-// AfterAmong spreads many periodic tasks over the time slots of one period. No slot may get more than twice the
-// average number of tasks, and each task must fire exactly once per period.
+// TestAmongMany checks that 1,000 periodic tasks are spread over their period instead of all firing together.
+// Each task must still fire exactly once per period.
 func TestAmongMany(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many, d, step = 1000, 2 * time.Second, 200 * time.Millisecond

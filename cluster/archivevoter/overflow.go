@@ -11,16 +11,15 @@ import (
 	"sync"
 )
 
-// overflow locates the extra objects that hold the archive voter's state when it is too large for one object.
-// Normally that state is a single object, the record, which is replaced by compare-and-swap. With thousands of
-// databases, its ordinary (version 1) encoding is split into overflow objects, and a small version 2 record
-// lists their keys. The overflow objects are written first, so a change takes effect only when the record is
-// written.
+// overflow describes how an oversized [Record] is split across several objects in the archive, which happens
+// with thousands of databases. The Record's usual object then only lists the pieces.
+//
+// The pieces are written first, so a change takes effect atomically when the list is written.
 type overflow struct {
 	objects []string // keys of the objects that hold the pieces of the encoded state, in order
 	textSum sum      // SHA-256 of the whole encoded state, before it is split into pieces
-	// contentSum is the SHA-256 of the Raft state and database content. It excludes the lease, so renewing the
-	// lease alone does not change it.
+	// contentSum is a SHA-256 of the stored data without the lease. If it is unchanged, as after a mere lease
+	// renewal, the data need not be uploaded again.
 	contentSum sum
 }
 
@@ -34,8 +33,8 @@ func (r *Record) contentSum() (sum, error) {
 	return sum(h.Sum(nil)), errors.Join(err, e.Encode(r.tails()))
 }
 
-// encodeOverflow is like [Record.encode] for a record that is too large for one object. Instead of the content,
-// the result holds the keys of the separate objects that store it, and their checksum.
+// encodeOverflow is like [Record.encode] for data that was too large for one object and has been uploaded in
+// pieces. The result lists the names of the pieces, with a checksum, in place of the data.
 func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) {
 	f := r.file(overflowVersion)
 	f.Beside = r.overflow.objects
@@ -45,9 +44,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow stores a [Record] whose encoding is too large for one object. It uploads the encoding in pieces
-// and returns a small index of those pieces, which the caller writes in place of the full Record. If a write
-// only renews the lease, putOverflow reuses the pieces that are already stored.
+// putOverflow uploads data that is too large for one object in several pieces. It returns a small index of the
+// pieces, which the caller stores in place of the data. To keep lease renewals cheap, it reuses the existing
+// pieces if only the lease has changed.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -79,30 +78,29 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// contentPrefix starts the name of each object that holds one piece of an oversized [Record]. These objects are
-// stored under [Folder].
+// contentPrefix starts the names of the objects into which oversized data is split. They are stored under
+// [Folder].
 const contentPrefix = "content-"
 
-// IsContent reports whether key names an object that holds a piece of the state of the archive voter with the
-// given ID. Such objects are used when that state is too large for one object. This package deletes them when
-// it replaces their content.
+// IsContent reports whether key names one of the objects into which this package splits the given voter's
+// oversized state. Cleanup code must leave such objects alone, because this package deletes them itself.
 func IsContent(id, key string) bool {
 	name, ok := strings.CutPrefix(key, Folder(id)+contentPrefix)
 	return ok && !strings.Contains(name, "/")
 }
 
-// deleteOverflow cleans up after a [Record] has been overwritten. A large Record is stored in pieces, each in
-// its own object. deleteOverflow deletes the old Record's pieces, unless the new Record reuses them.
+// deleteOverflow deletes the extra objects that held the previous version of an oversized state, unless the new
+// version still uses them.
 func (r *register) deleteOverflow(ctx context.Context, old, now *Record) {
 	if old == nil || old.overflow == nil || old.overflow == now.overflow {
 		return
 	}
-	// Ignore the error. Objects that could not be deleted now are deleted when the archive voter is removed.
+	// Ignore the error. Leftover objects only waste space until their whole folder is deleted.
 	_ = r.store.Delete(ctx, old.overflow.objects...)
 }
 
-// loadOverflow completes a large record whose content is stored in separate objects. It reads and verifies
-// those objects, and fills in the record's Raft state and unarchived commits.
+// loadOverflow downloads the pieces of a state that was too large for one object, verifies their checksum, and
+// decodes them into the given Record.
 func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 	text, err := readConcatenated(ctx, r.store, record.overflow.objects)
 	if err != nil {
@@ -127,8 +125,8 @@ func (r *register) loadOverflow(ctx context.Context, record *Record) error {
 func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte, err error) {
 	for _, key := range keys {
 		piece, _, err := st.Read(ctx, key)
-		// Do not wrap ErrAbsent. The caller would conclude that the archive voter's whole state was deleted,
-		// when only one piece of a large state is missing.
+		// Do not wrap ErrAbsent. Only one of several objects is missing, but the caller would conclude that
+		// everything was deleted.
 		if errors.Is(err, ErrAbsent) {
 			return nil, fmt.Errorf("overflow object %s is missing because the record was updated concurrently", key)
 		}
@@ -140,9 +138,9 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails lets a restore read the commits that are not archived yet. When the archive acts as a Raft voter, the
-// primary stores such commits in the voter's state. Tails reads that state from the named object and returns
-// the [Tail.Open] data of each database. It does not need the cluster members' encryption key.
+// Tails returns, by database, the commits that a primary saved in the named object while its follower was
+// unavailable. A restore needs them because the regular backup may lack them. Tails works without the
+// encryption key that only cluster members have.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

@@ -15,9 +15,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// With thousands of databases, the archive voter's state is too large for one compare-and-swap, so it is stored
-// in separate overflow objects. A lease renewal alone does not rewrite these objects. They are deleted when the
-// state is small again.
+// TestLargeRecord checks that data for thousands of databases is split across several objects. A mere lease
+// renewal must not rewrite those objects, and they must be deleted once the data is small again.
 func TestLargeRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a large record")

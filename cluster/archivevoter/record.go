@@ -43,8 +43,8 @@ type Record struct {
 	overflow *overflow
 }
 
-// Claim is a lease that the archive, acting as the third voter, has granted to a primary. It names that host
-// and its epoch, and it may have expired. Claim is comparable, and the zero value means no claim.
+// Claim is a primary's lease as recorded in the archive. The lease may have expired. Claim is comparable, and
+// the zero value means no lease.
 type Claim struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"`
@@ -90,8 +90,8 @@ func (r Raft) Last() (index, term uint64) {
 	return 0, 0
 }
 
-// Held maps each database name to its recent transactions that are not archived yet. When the archive acts as a
-// Raft voter, the primary stores these transactions in the voter's state.
+// A Held value maps each database name to recent commits that the regular backup may lack. The primary of a
+// two-host cluster saves them in object storage when its follower is unavailable.
 type Held map[string]Tail
 
 // Tail holds the transactions of one database that are not archived yet. The Archived field is the last
@@ -99,9 +99,9 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// The Open field is a second copy of this database's unarchived commits, for restoring from the archive. A
-	// restore cannot read the other fields, because they are encrypted with a key that only cluster members
-	// have. Package voterlog defines the format of the copy.
+	// The Open field is a copy of this database's recent commits for use after all hosts are lost. The other
+	// fields are then unreadable, because only the hosts have their encryption key. Package voterlog defines
+	// the format.
 	Open []byte `json:"-"`
 }
 
@@ -113,8 +113,8 @@ type Part struct {
 	// Size is the length in bytes of the archive object that holds the transactions. It is 0 if they are stored
 	// inline.
 	Size int64 `json:"size,omitempty"`
-	// Copy names a second archive object with the same transactions, for use by a restore. A restore cannot
-	// read the object named in the Object field, because only cluster members can decrypt it.
+	// Copy names a duplicate of the object, encrypted with a different key. It allows a restore after all hosts
+	// are lost, since only they have the original's key.
 	Copy string `json:"copy,omitempty"`
 }
 
@@ -136,11 +136,10 @@ func (h Held) Positions() map[string]state.Position {
 	return all
 }
 
-// Format versions of a stored [Record]. Version 1 is a single object. Version 2 splits the Record across
-// several objects, and is used only if version 1 would exceed maxRecord bytes.
+// Format versions of a stored [Record]. Version 1 is a single object. Version 2 spans several objects.
 //
-// Older binaries cannot read version 2. They lose nothing by that, because they do not support a Record of that
-// size in any format.
+// Older binaries cannot read version 2, so it is used only for data above maxRecord bytes, which they never
+// supported.
 const (
 	recordVersion   = 1
 	overflowVersion = 2
@@ -153,12 +152,12 @@ type file struct {
 	Number  uint64 `json:"number"`
 	Write   string `json:"write"`
 	Lease   *Claim `json:"lease,omitempty"`
-	// Tails holds a copy of each database's unarchived commits, for restoring from the archive. A restore can
-	// read this copy without the cluster members' encryption key.
+	// Tails duplicates each database's recent commits from the Sealed field, whose key only the hosts have. The
+	// duplicate allows a restore after all hosts are lost.
 	Tails  map[string][]byte `json:"tails,omitempty"`
 	Sealed []byte            `json:"sealed"`
-	// Beside is set if the voter's state is too large for one object and was split into pieces. It lists the
-	// objects that hold the pieces, in order.
+	// If the data is too large for one object, it is split, and the Beside field lists the objects that hold
+	// the pieces, in order.
 	Beside []string `json:"beside,omitempty"`
 }
 
@@ -170,7 +169,7 @@ type content struct {
 
 // Errors from decoding the archive voter's stored state.
 var (
-	// ErrRecord means that the stored object is not a valid [Record] of this archive voter.
+	// ErrRecord means that a stored object is corrupt or belongs to a different voter.
 	ErrRecord = errors.New("invalid archive voter record for this cluster")
 	// ErrVersion means that a newer version of lsnode wrote the record.
 	ErrVersion = errors.New("record was written by a newer lsnode; upgrade this node")
@@ -185,8 +184,7 @@ func (r *Record) file(version int) file {
 	return f
 }
 
-// tails collects, by database name, the copies of unarchived commits that are kept for restoring from the
-// archive ([Tail.Open]). It omits databases that have no such copy.
+// tails returns the nonempty [Tail.Open] fields, by database name.
 func (r *Record) tails() map[string][]byte {
 	tails := map[string][]byte{}
 	for db, t := range r.Held {
@@ -197,8 +195,8 @@ func (r *Record) tails() map[string][]byte {
 	return tails
 }
 
-// encode returns the record's JSON in format version 1, which keeps the whole record in one object. The
-// arguments are the archive voter's ID and encryption key.
+// encode serializes r as a single JSON object and encrypts its content with key. The result can be decoded only
+// with the same voter ID.
 func (r *Record) encode(id string, key []byte) ([]byte, error) {
 	f := r.file(recordVersion)
 	f.Tails = r.tails()
@@ -248,9 +246,8 @@ func parse(text []byte) (f file, err error) {
 	return f, nil
 }
 
-// decode parses and decrypts a stored [Record], the state of the archive as a Raft voter. A large Record is
-// stored in pieces, and text then only lists those pieces. In that case the result is incomplete until the
-// caller passes it to [register.loadOverflow].
+// decode parses and decrypts a stored [Record]. If the Record was split across several objects, the caller must
+// complete the result with [register.loadOverflow].
 func decode(text []byte, id string, key []byte) (*Record, error) {
 	f, err := parse(text)
 	if err != nil {

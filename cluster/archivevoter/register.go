@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Store is the subset of the archive's object store API that the archive voter needs to persist its state. Its
-// methods must be safe for concurrent use and must return when ctx is done.
+// Store is the object storage in which two hosts record their votes and leases. Its methods must be safe for
+// concurrent use and must return when ctx is done.
 type Store interface {
 	// Read returns an object and its version, or [ErrAbsent] if it does not exist. Reads must be strongly
 	// consistent.
@@ -31,13 +31,12 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the archive has lost the state that it keeps as a Raft voter: the object is missing or was
-// rolled back to an older version. The voter may have forgotten its votes, so it must never vote again and has
-// to be replaced.
+// ErrLost means that the object in which the hosts record a tiebreaking vote was deleted or rolled back. Using
+// it again could allow two votes in one term, so it must be replaced by an object with a new voter ID.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
-// ErrCopy means that the cluster's two hosts do not share the object that stores the archive voter's state. For
-// example, one host uses a copy of the store.
+// ErrCopy means that the two hosts do not see each other's writes to the archive, for example because one of
+// them uses a copy of it.
 var ErrCopy = errors.New("the other host sees a different archive voter record, so it uses a different store, " +
 	"possibly a copy of this one")
 
@@ -54,14 +53,13 @@ type register struct {
 	version     string
 	cacheValid  bool          // false if the voter's state must be read from the store again
 	confirmedAt time.Duration // when a read or write last showed that the cached state is current
-	// seen identifies the newest voter state that this host has seen, to detect a rollback of the store. Only
-	// its sequence number (Number) and write ID (Write) are set.
+	// seen identifies the newest version of the stored object that this host has seen, so that a rollback can
+	// be detected. Only its Number and Write fields are set.
 	seen Record
-	// claimSeenAt is when this host first saw the latest lease renewal in the archive. The lease's expiry is
-	// measured from this time.
+	// claimSeenAt is when this host first saw the primary's latest lease renewal. This host counts the lease
+	// duration from that time.
 	claimSeenAt time.Duration
-	// rival detects when the archive votes for the other host of this two-host cluster, so that this host does
-	// not disrupt that election.
+	// The rival field tracks whether the other host has just won an election and needs time to become primary.
 	rival       Rival
 	lastWriteID string // random ID of this host's last attempt to write the voter's state
 	lost        error
@@ -74,8 +72,8 @@ const (
 	// retryDelay is the wait before a failed store request is retried. It does not apply to version conflicts
 	// or rate limits.
 	retryDelay = 50 * time.Millisecond
-	// maxRereads is how many times a read is retried if the voter's state object is missing from the archive,
-	// or is older than a version already seen. After that, the state is considered lost.
+	// maxRereads is how many times a read is retried if the object is missing or has gone back to an older
+	// version. After that, the object counts as lost.
 	maxRereads = 3
 )
 
@@ -142,11 +140,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write replaces the voter's state in the archive by compare-and-swap. It fails if the stored state has changed
-// since this host last read or wrote it.
+// write replaces the stored object by compare-and-swap. It fails if the object has changed since this host last
+// read or wrote it.
 //
-// A write that returns an error may have taken effect anyway. To find out, the caller rereads the state and
-// compares its Write field with the returned writeID.
+// A failed write may still have taken effect. To find out, reread the object and compare its Write field with
+// the returned ID.
 func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
 	next.Number, next.Write = 1, newWriteID()
 	r.lastWriteID = next.Write
@@ -176,8 +174,8 @@ func (r *register) write(ctx context.Context, next *Record) (writeID string, err
 	return next.Write, nil
 }
 
-// read loads the archive voter's state from the store into the cache. If the state is missing or older than a
-// version already seen, read retries maxRereads times. After that, this call and all later ones return ErrLost.
+// read refreshes the cache from the object store. If the object is missing or has been rolled back, read
+// retries a few times to be sure. After that, this call and all later ones return ErrLost.
 func (r *register) read(ctx context.Context) error {
 	if r.lost != nil {
 		return r.lost
@@ -203,12 +201,11 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows detects a rollback of the store. It reports whether a record that was just read is at least as new as
-// every record that this host has seen.
+// follows reports whether a freshly read version of the stored object is at least as new as every version that
+// this host has seen. If not, the store was rolled back.
 //
-// Each write gives the record the next sequence number and a random ID. If the number equals the highest one
-// seen, the ID must match as well. This host forgets the ID when it restarts, and then compares only the
-// numbers.
+// Versions with the same sequence number must also have the same random write ID. After a restart, this host
+// remembers only the number.
 func (r *register) follows(record *Record) bool {
 	return record.Number > r.seen.Number || record.Number == r.seen.Number &&
 		(r.seen.Write == "" || record.Write == r.seen.Write)
@@ -228,9 +225,9 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches a [Record] that this host has just read from the archive or written to it. If the primary's
-// lease in the Record has changed, observe restarts this host's countdown to the lease's expiry. The own
-// argument is true if this host wrote the Record.
+// observe caches a version of the stored object that this host has just read or written. If that version shows
+// a lease renewal, the countdown to the lease's expiry restarts. The boolean argument is true if this host
+// wrote the version.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

@@ -11,27 +11,25 @@ type Rival struct {
 	observedAt time.Duration // when this host last read or wrote the archive voter's state
 	voteTerm   uint64        // Raft term in which the archive last voted, as far as this host knows
 	epoch      uint64        // highest epoch in which a primary was seen to hold the lease
-	// rounds counts how often this host has seen the archive vote for a competing host, up to maxRounds. The
-	// higher the count, the longer this host postpones its own election. The count is reset when a primary
-	// acquires the lease in a new epoch.
+	// rounds counts the elections that the other host has won without becoming primary yet, up to maxRounds.
+	// With each one, this host backs off for longer.
 	rounds    int
-	electedAt time.Duration // when this host last noticed that the archive had voted for a competing host
+	electedAt time.Duration // when this host last noticed that the other host had won an election
 	pending   bool
 }
 
-// maxRounds caps how long a host postpones its own election. The delay grows by one step each time the archive
-// votes for a competing host, up to this many steps.
+// maxRounds caps the back-off that keeps two hosts from endlessly interrupting each other's elections. The
+// back-off grows by one step per election, up to this many steps.
 const maxRounds = 10
 
-// See checks whether the archive has just voted for a competing host, in which case this host postpones its own
-// election. Call See after each read or write of the archive's voting state, with own set if this host wrote
-// that state.
+// See detects that the other host has just won an election, so that this host backs off and lets it become
+// primary. Call See after each read or write of the object in which the hosts record votes. The boolean
+// argument is true if this host wrote that version.
 //
-// A vote counts only if it is known to be recent: it must have appeared since the previous call, and that call
-// must be less than t.Lease ago.
+// A vote of unknown age is ignored. It must have appeared between two calls that are less than t.Lease apart.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
-	// A new primary has acquired the lease, so the election is over and this host can stop postponing its own.
+	// A new primary holds the lease, so the election is over. Reset the back-off.
 	case r.Lease.Epoch > o.epoch:
 		o.pending, o.rounds = false, 0
 	case own:
@@ -42,15 +40,14 @@ func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	o.seen, o.observedAt, o.voteTerm, o.epoch = true, now, r.Raft.VoteTerm, max(o.epoch, r.Lease.Epoch)
 }
 
-// AtWork reports whether this host should postpone its own election because the archive recently voted for a
-// competing host. Each such vote in a row makes AtWork return true for longer, up to a limit.
+// AtWork reports whether the other host has recently won an election and should be given time to become
+// primary. That time grows with each election that produces no primary, up to a limit.
 func (o *Rival) AtWork(now time.Duration, t Timing) bool {
 	return o.pending && now-o.electedAt < time.Duration(o.rounds)*t.Renewal
 }
 
-// Vote is like [Record.Vote], but protects a competing host that has just won the archive's vote. While that
-// host is given time to become primary, Vote casts no further vote and grants no pre-vote. It returns
-// [Electing] instead.
+// Vote is like [Record.Vote], but gives a host that has just won an election time to become primary. During
+// that time, it answers [Electing] instead of granting a new vote or pre-vote.
 func (o *Rival) Vote(r *Record, c Candidate, claimActive bool, now time.Duration, t Timing) (*Record, Verdict) {
 	next, verdict := r.Vote(c, claimActive)
 	if o.AtWork(now, t) && (verdict == Write || c.Pre && verdict != Claimed) {

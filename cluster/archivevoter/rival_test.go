@@ -8,9 +8,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Two hosts compete for the archive's vote. When one host wins it, the other must wait before it can get the
-// vote, so that the winner has time to become primary. The wait grows with each round in which neither becomes
-// primary. A host does not wait after a vote whose age it cannot tell.
+// TestElectionIsLeftAlone checks that when one host wins an election, the other backs off so that the winner
+// has time to become primary. The back-off must grow with each election that produces no primary.
 func TestElectionIsLeftAlone(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.vote(p.a, 2, 3, 1, Write)
@@ -36,13 +35,13 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	waits(p.a, 6*time.Second)
 	waits(p.b, 9*time.Second)
 	p.clock.advance(10 * time.Second)
-	// The archive last voted for host b, which would normally make host a wait. But host a has not read the
-	// archive for ten seconds, so it cannot tell whether that vote is recent. It gets the vote immediately.
+	// The first host has not read the archive for ten seconds, so the other host's election win could be long
+	// past. The first host must not back off for it.
 	p.vote(p.a, term, 3, 1, Write)
 }
 
-// To avoid disrupting a competing host, a host postpones its own election each time the archive votes for the
-// competitor. The delay grows with each such vote, and is reset once a new primary acquires the lease.
+// A host backs off for longer each time the other host wins an election. TestClaimEndsElections checks that the
+// back-off is reset once a new primary acquires the lease.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()
@@ -58,8 +57,7 @@ func TestClaimEndsElections(t *testing.T) {
 		}
 	}
 	see(1, Claim{})
-	// On its first read, a host cannot tell how old the archive's stored vote is. It therefore does not
-	// postpone its own election.
+	// A vote found on the first read could be long past, so it causes no back-off.
 	lasts(0)
 	see(2, Claim{})
 	lasts(3 * time.Second)
@@ -68,14 +66,14 @@ func TestClaimEndsElections(t *testing.T) {
 	old := Claim{Epoch: 1, Node: "a", Count: 1}
 	see(3, old)
 	lasts(0)
-	// The archive votes for the competing host again, so this host postpones its own election. The stored lease
-	// belongs to the previous primary, and must not be mistaken for a sign that the new election is over.
+	// The other host wins another election, which must start a back-off. The lease still belongs to the
+	// previous primary, so it must not end that back-off.
 	see(4, old)
 	lasts(3 * time.Second)
 	old.Count++ // a lease renewal in the same epoch does not reset the election back-off
 	see(5, old)
 	lasts(6 * time.Second)
-	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // A new primary acquires the lease, so this host stops postponing its own election.
+	see(6, Claim{Epoch: 2, Node: "a", Count: 9}) // a lease in a new epoch ends the back-off
 	lasts(0)
 	for term := range uint64(20) {
 		see(7+term, Claim{})
@@ -83,8 +81,8 @@ func TestClaimEndsElections(t *testing.T) {
 	lasts(30 * time.Second)
 }
 
-// AwaitVote gets the archive's vote as soon as the current primary's lease expires. While it waits, it reads
-// the store only about once per second.
+// TestAwaitVote checks that a host that waits out the primary's lease gets its vote within 100 ms of the
+// expiry. Meanwhile it must read the object store only about once per second.
 func TestAwaitVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, reads := time.Now(), 0

@@ -7,8 +7,7 @@ type Verdict int
 
 // The decisions that the archive, acting as a Raft voter, can make on a request from a host.
 const (
-	// Write grants the request, but the grant counts only after the voter's new state has been written to the
-	// archive.
+	// Write means yes, provided that the caller first stores the updated state in the archive.
 	Write    Verdict = iota
 	Agreed           // request granted without a change to the voter's stored state
 	Higher           // request denied: the voter knows a higher Raft term
@@ -37,11 +36,11 @@ type Candidate struct {
 	Pre       bool // pre-vote: only asks whether the vote would be granted
 }
 
-// Stands reports whether the lease c still prevents a host from getting the archive's vote. Only a lease of
-// another host can do so.
+// Stands reports whether the lease belongs to another host and must still be honored. The duration argument is
+// the time since its last observed renewal.
 //
-// The lease ends once it has gone t.Lease without a renewal; seen is how long it has gone so far. It also ends
-// if its holder is known to have stopped writing. That is known for all epochs up to and including fenced.
+// A lease ends after t.Lease without a renewal. It also ends if its epoch is at most the fenced argument, the
+// highest epoch whose writes are known to have stopped.
 func (c Claim) Stands(self string, fenced uint64, seen time.Duration, t Timing) bool {
 	return c.Node != "" && c.Node != self && c.Epoch > fenced && seen < t.Lease
 }
@@ -76,11 +75,11 @@ func (r *Record) Vote(c Candidate, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lead returns a copy of r that holds a Raft leader's log. If the leader is also the primary, it can renew its
-// lease and store its unarchived commits in the same step. A zero claim leaves the lease unchanged, and a nil
-// held leaves the commits unchanged.
+// Lead applies a Raft leader's write to a voter's state, and returns the new state without modifying r. It
+// rejects a leader whose term is outdated.
 //
-// Lead rejects a leader whose term is below the one in r.
+// The write replaces the voter's Raft log. It can also renew the primary's lease and replace the saved commits.
+// Pass zero values to leave those unchanged.
 func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	if r.Raft.Term > log.Term {
 		return nil, Higher
@@ -98,11 +97,11 @@ func (r *Record) Lead(log Raft, claim Claim, held Held) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Ask decides on a request from a Raft leader that wants to become primary and needs the database positions
-// stored in r. Ask denies the request if r has a higher term, or if another host may still hold the lease.
+// Ask decides whether a voter in state r supports a Raft leader's attempt to become primary. The voter refuses
+// if the leader's term is outdated, or if another host may still hold the lease.
 //
-// Granting the request shuts out earlier primaries. The returned state has the leader's term, so writes from
-// earlier terms are rejected. A lease left over from an earlier epoch is removed, whichever host held it.
+// Agreeing shuts out earlier primaries: the voter adopts the leader's term and drops any lease from an earlier
+// epoch.
 func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case r.Raft.Term > term:
@@ -120,9 +119,8 @@ func (r *Record) Ask(term, epoch uint64, claimActive bool) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Release returns a copy of r without the given node's lease. It changes nothing unless that node holds the
-// lease, in the given epoch or an earlier one. The unarchived commits stay in the copy, because the next
-// primary may need them.
+// Release returns a copy of r without the given node's lease, if that lease is from the given epoch or earlier.
+// Otherwise nothing changes. Any commits that the node saved are kept for the next primary.
 func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	if r.Lease.Node != node || r.Lease.Epoch > epoch {
 		return nil, Agreed
@@ -132,12 +130,11 @@ func (r *Record) Release(node string, epoch uint64) (*Record, Verdict) {
 	return &next, Write
 }
 
-// Lift helps a host whose Raft log is behind the log stored in the archive. Raft accepts entries only from a
-// leader, so the archive must briefly act as one. Lift returns a state in which the archive has started a new
-// term and voted for itself.
+// Lift lets the voter that the hosts emulate pose as a Raft leader, so that a lagging host accepts its newer
+// log. It returns the voter's state after starting a new term and voting for itself.
 //
-// The term, lastIndex and lastTerm arguments describe the host. Nothing changes if its log is up to date, or if
-// another host may still hold the lease.
+// The term, lastIndex and lastTerm arguments describe the lagging host. Nothing changes if that host is up to
+// date, or if another host may still hold the lease.
 func (r *Record) Lift(id string, term, lastIndex, lastTerm uint64, claimActive bool) (*Record, Verdict) {
 	switch {
 	case claimActive:

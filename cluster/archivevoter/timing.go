@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// Timing sets the duration and renewal interval of the lease that a primary stores in the archive when the
-// archive is a voter. All hosts must use the same values. The values are longer than for a lease granted by
-// other hosts, because requests to an object store are slower.
+// Timing configures the lease that a primary renews through object storage when its follower is down. It is
+// longer than a lease granted by hosts, because object storage is slower. All hosts must use the same values.
 type Timing struct {
 	Renewal time.Duration // interval between the primary's lease renewals. Default 3 s.
 	Lease   time.Duration // how long a lease renewal keeps other hosts from getting the archive's vote. Default 10 s.

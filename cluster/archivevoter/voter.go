@@ -17,9 +17,8 @@ type Config struct {
 	ID    string // ID of the voter
 	Key   []byte // encrypts the voter's state in the store
 	Self  string // ID of this host
-	// Number detects that the voter's state in the archive was replaced with an older version. Each write
-	// increments a counter in that state. Set Number to the highest value that this host saw before it
-	// restarted.
+	// Number is the highest version number of the hosts' shared object that this host saw before it restarted.
+	// Reading a lower one reveals a rollback.
 	Number uint64
 	Now    func() time.Duration // returns the time on the clock that lease deadlines use
 	Timing Timing               // zero fields get their defaults
@@ -28,24 +27,25 @@ type Config struct {
 	Fenced func() uint64
 }
 
-// Voter acts on this host for the archive voter, a Raft voter that has no process of its own. The voter's state
-// is one object in the archive. Voter is safe for concurrent use, and serializes its operations on that object.
+// Voter emulates the third Raft voter of a two-host cluster. Each host runs its own Voter, and the two share
+// their state through one object in the archive. It is safe for concurrent use, and serializes its operations
+// on that object.
 type Voter struct {
 	cfg Config
 	sem chan struct{} // semaphore that guards reg
 	reg register      // guarded by sem
 
-	// primary is set while this host needs a primary's lease from the archive. Each write of the Raft log to
-	// the archive then also renews that lease.
+	// primary is non-nil while this host renews its lease through the archive, because it cannot rely on the
+	// other host. See [Voter.Claim].
 	primary atomic.Pointer[Claimant]
 
 	mu          sync.Mutex
 	number      uint64        // highest sequence number seen in the voter's state; guarded by mu
 	record      *Record       // the voter's state as last read or written, or nil; guarded by mu
-	writtenTerm uint64        // Raft term in which this host last wrote the voter's state as leader; guarded by mu
+	writtenTerm uint64        // Raft term of the last successful write by [Voter.Write]; guarded by mu
 	writtenAt   time.Duration // when this host, as Raft leader, sent its last successful write to the store; guarded by mu
-	// agreedAt is when this host last wrote the voting state in the archive, or last read it and found its own
-	// write still in place. Guarded by mu.
+	// agreedAt is when this host last confirmed that the newest write to the hosts' shared object was its own.
+	// See [Voter.Agreed]. Guarded by mu.
 	agreedAt time.Duration
 	// pendingSince is the time since which operations on the store have been pending or failing. A successful
 	// operation resets it to 0. Guarded by mu.
@@ -53,17 +53,16 @@ type Voter struct {
 	lastErr      error // error of the last operation on the store, or nil; guarded by mu
 }
 
-// Claimant describes a primary that counts the archive as one voter in its quorum. Like any voter, the archive
-// must then grant the primary's lease and store its recent commits. A Claimant supplies the data for both to
-// [Voter.Write].
+// Claimant describes a primary that uses the archive in place of its unavailable follower. [Voter.Write] calls
+// it to get the commits to save, and to report lease renewals.
 type Claimant struct {
 	Epoch uint64
-	// Held returns the primary's unarchived commits, to be stored with the next write of the Raft log to the
-	// archive. It receives the commits that are stored now, and may return nil to keep them. It must return nil
-	// while this host is only a candidate for primary, and it must not block.
+	// The Held callback returns the recent commits to save in the archive, replacing those passed to it. A nil
+	// result leaves the saved commits unchanged, and is required until this host has been promoted to primary.
+	// The callback must not block.
 	Held func(old Held) Held
-	// Renewed is called each time the primary's lease is renewed in the archive. Its argument is the time until
-	// which the primary may rely on the lease: the expiry minus a safety margin.
+	// Renewed is called after each lease renewal, with the time until which the primary may rely on the lease.
+	// That time already allows for a safety margin.
 	Renewed func(until time.Duration)
 }
 
@@ -82,9 +81,8 @@ func (v *Voter) ID() string { return v.cfg.ID }
 // Timing returns the voter's timing, with defaults applied.
 func (v *Voter) Timing() Timing { return v.cfg.Timing }
 
-// acquire waits for exclusive access to the voter's state in the archive and to the local cache of that state,
-// v.reg. The caller must call release when it is done. Releasing also makes the results visible to methods such
-// as [Voter.Status], which do not wait for that access.
+// acquire waits for exclusive access to v.reg. The caller must call the returned function when it is done. That
+// function also copies the cached state to fields that other methods can read without waiting.
 func (v *Voter) acquire(ctx context.Context) (release func(), err error) {
 	select {
 	case v.sem <- struct{}{}:
@@ -117,14 +115,12 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update runs one read-modify-write cycle on the voter's state in the archive. It starts from a cached copy of
-// that state if the copy is younger than maxAge.
+// update decides on a request, such as a vote, with one read-modify-write of the hosts' shared object. It skips
+// the read if its cached copy is younger than maxAge.
 //
-// A maxAge of 0 accepts a copy of any age. That is safe, because a write based on a stale copy fails its
-// compare-and-swap. Most denials also stay correct, because the voter's term and log never move backward.
-//
-// The exception is a denial because another host holds the lease or is being elected. Those conditions pass, so
-// a copy that shows either one is reread after recheckInterval.
+// A maxAge of 0 normally accepts any cached copy. That is safe: a write based on a stale copy fails, and an
+// outdated term or log stays outdated. Another host's lease or election does end, however, so a copy that shows
+// one expires after recheckInterval.
 func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	decide func(r *Record, claimActive bool) (*Record, Verdict)) (*Record, time.Duration, Verdict, error) {
 	release, err := v.acquire(ctx)
@@ -133,8 +129,8 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	}
 	defer release()
 	if v.reg.record != nil && (v.claimActive(v.reg.record) || v.rivalElecting()) && maxAge == 0 {
-		// According to the cached state, another host holds the lease or is being elected. That can change at
-		// any time, so limit how long the cached state is used before it is read from the archive again.
+		// The cache says that another host holds the lease or has just won an election. That will not stay
+		// true, so let the cache expire.
 		maxAge = recheckInterval
 	}
 	if maxAge != 0 && v.cfg.Now()-v.reg.confirmedAt >= maxAge {
@@ -145,29 +141,26 @@ func (v *Voter) update(ctx context.Context, maxAge time.Duration,
 	return old, sent, verdict, err
 }
 
-// claimActive reports whether, according to r, a host other than this one may still hold the primary's lease.
-// The caller must hold v.sem.
+// claimActive reports whether the other host may still hold the lease that is recorded in r. The caller must
+// hold v.sem.
 func (v *Voter) claimActive(r *Record) bool {
 	return r.Lease.Stands(v.cfg.Self, v.cfg.Fenced(), v.cfg.Now()-v.reg.claimSeenAt, v.cfg.Timing)
 }
 
-// rivalElecting reports whether this host should postpone its own election because the archive recently voted
-// for a competing host. The caller must hold v.sem.
+// rivalElecting reports whether the other host has just won an election and should be given time to become
+// primary. The caller must hold v.sem.
 func (v *Voter) rivalElecting() bool { return v.reg.rival.AtWork(v.cfg.Now(), v.cfg.Timing) }
 
-// recheckInterval is how often a host rereads the voting state in the archive while it waits for another host's
-// lease or election to end.
-//
-// A longer interval slows failover. A host starts counting down a lease only when it reads the lease's last
-// renewal, which can be one interval after that renewal was written.
+// recheckInterval is how often a host polls the archive while it waits for the other host's lease or election
+// to end. A longer interval slows failover, because the wait for a lease starts only when the host sees its
+// last renewal.
 const recheckInterval = time.Second
 
 // alwaysReread is the maxAge value that makes [Voter.update] read from the store instead of its cache.
 const alwaysReread = -1
 
-// Look reports whether the archive, acting as a Raft voter, currently backs another host. That is the case if
-// the archive has granted that host a lease that may still be valid, or has just voted for it. The answer may
-// be up to a second old.
+// Look checks the archive for signs that the other host is active. It returns true if that host may still hold
+// the lease or has just won an election. The answer may be up to a second old.
 func (v *Voter) Look(ctx context.Context) (claimActive bool, err error) {
 	_, _, verdict, err := v.update(ctx, recheckInterval, func(_ *Record, claimActive bool) (*Record, Verdict) {
 		switch {
@@ -197,12 +190,12 @@ func (v *Voter) Vote(ctx context.Context, c Candidate) (_ Verdict, term uint64, 
 	return verdict, old.Raft.Term, nil
 }
 
-// voteRetryInterval is how often AwaitVote repeats a denied vote request. Most retries use cached state and do
-// not contact the store.
+// voteRetryInterval is how often AwaitVote repeats a denied request. It can be short because most retries are
+// answered from a local cache.
 const voteRetryInterval = 50 * time.Millisecond
 
-// AwaitVote requests the archive's vote like [Voter.Vote], but retries while the vote is denied because another
-// host holds the lease or is being elected. It gives up when keepWaiting returns false or ctx is done.
+// AwaitVote is like [Voter.Vote], but keeps retrying while the other host holds the lease or has just won an
+// election. It gives up when keepWaiting returns false or ctx is done.
 func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	keepWaiting func() bool) (verdict Verdict, term uint64, err error) {
 	for {
@@ -213,8 +206,8 @@ func (v *Voter) AwaitVote(ctx context.Context, c Candidate,
 	}
 }
 
-// Create writes the initial state of a new archive voter to the store. The primary calls it before it adds the
-// voter to the Raft configuration.
+// Create writes the object that holds this voter's state for the first time. The primary calls it before adding
+// the voter to the Raft configuration.
 func (v *Voter) Create(ctx context.Context, log Raft) error {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -234,9 +227,8 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	return nil
 }
 
-// Sign is the first half of a check that two hosts share one object store, rather than each using its own copy.
-// It writes a random ID into the voter's state in the store, and returns that ID. The second host then passes
-// the ID to [Voter.Signed], which looks for it in the store.
+// Sign writes a random ID to the archive and returns it. The other host looks for the ID with [Voter.Signed],
+// to verify that both hosts use the same archive.
 func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -255,9 +247,8 @@ func (v *Voter) Sign(ctx context.Context) (writeID string, err error) {
 	return v.reg.record.Write, nil
 }
 
-// Signed is the second half of a check that two hosts share one object store, rather than each using its own
-// copy. The first host has called [Voter.Sign] to write a random ID to the store. Signed returns [ErrCopy] if
-// this host reads a different ID there.
+// Signed verifies that both hosts use the same archive. It looks for the random ID that the other host wrote
+// with [Voter.Sign], and returns [ErrCopy] if it finds a different one.
 func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -272,24 +263,20 @@ func (v *Voter) Signed(ctx context.Context, writeID string) error {
 	return err
 }
 
-// Claim registers this host as a primary that needs a lease from the archive. From then on, each write of the
-// Raft log to the archive also acquires or renews that lease. Passing nil stops the renewals, but does not
-// release the current lease.
+// Claim makes each later [Voter.Write] also acquire or renew this host's lease as primary. Passing nil stops
+// the renewals, but does not release the lease.
 func (v *Voter) Claim(r *Claimant) { v.primary.Store(r) }
 
-// Log is a function that returns the leader's current Raft log and snapshot, for the archive voter to store.
-// Its argument is the Raft state that the voter has now.
+// Log is a function that returns the Raft leader's current log and snapshot, so that they can be copied to the
+// archive. It receives the copy that is about to be replaced.
 type Log func(old Raft) (Raft, error)
 
-// Write copies this host's Raft log to the archive, which acts as a Raft voter, and returns the voter's
-// resulting state. This host must be the leader of the given term. A higher term in the result means that the
-// write was rejected.
+// Write replicates this host's Raft log to the archive, as if to a follower, and returns the stored state. This
+// host must be the leader of the given term. A higher term in the result means that the write was rejected.
 //
-// After a call to [Voter.Claim], the same write also renews the primary's lease and stores its unarchived
-// commits.
+// If [Voter.Claim] is in effect, the write also renews the primary's lease and saves its recent commits.
 //
-// Concurrent callers can share one write. If this host has already written in this term, Write first passes the
-// cached state to upToDate. If upToDate returns true, nothing is written.
+// The upToDate callback can return true to skip a write that an earlier one in this term has made unnecessary.
 func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*Record) bool) (*Record, error) {
 	release, err := v.acquire(ctx)
 	if err != nil {
@@ -303,8 +290,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	primary := v.primary.Load()
 	var logErr error
 	_, sent, verdict, err := v.reg.update(ctx, func(r *Record) (*Record, Verdict) {
-		// Compare terms before reading the local Raft log. If this host is no longer the leader, that read
-		// fails, and its error would hide from the caller that the archive is in a newer term.
+		// Check for a newer term first. A deposed leader cannot read its log below, and that error would hide
+		// the newer term from the caller.
 		if r.Raft.Term > term {
 			return nil, Higher
 		}
@@ -333,8 +320,8 @@ func (v *Voter) Write(ctx context.Context, term uint64, log Log, upToDate func(*
 	return v.reg.record, nil
 }
 
-// claimAndTails returns what a primary writes to the archive along with its Raft log: a request for the lease,
-// and its unarchived commits. It returns zero values if r is nil.
+// claimAndTails returns the lease to record for this primary, and the recent commits to save with it. It
+// returns zero values if r is nil.
 func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	if r == nil {
 		return Claim{}, nil
@@ -342,9 +329,11 @@ func (r *Claimant) claimAndTails(self string, old Held) (Claim, Held) {
 	return Claim{Epoch: r.Epoch, Node: self}, r.Held(old)
 }
 
-// Held returns the unarchived commits that the archive voter stores, according to this host's cache. This host
-// must be the Raft leader in the given term. Held returns false unless the cache is from that term. An older
-// cache may refer to objects that another leader has since deleted.
+// Held returns this host's cached list of the recent commits that a primary has saved in the archive. This host
+// must be the Raft leader of the given term.
+//
+// The boolean result is false if the cache is from another term, because another leader may have deleted those
+// commits since.
 func (v *Voter) Held(term uint64) (Held, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -354,9 +343,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago this host last knew that the voting state in the archive came from its own write.
-// Any kind of write counts, including a vote. The ok result is false if this host never knew that, or if the
-// state it last saw is not from the given Raft term.
+// Agreed returns how long ago this host last confirmed that the other host had not overwritten their shared
+// object. The ok result is false if it has never confirmed that, or if the object was last seen in a different
+// Raft term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -375,15 +364,13 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 	return v.cfg.Now() - v.writtenAt, v.writtenTerm == term && term != 0
 }
 
-// Claims reports whether this host is registered, by [Voter.Claim], as a primary that needs a lease from the
-// archive.
+// Claims reports whether [Voter.Claim] is in effect, so that [Voter.Write] also renews this host's lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise prepares this host to become primary when the archive acts as a Raft voter. It asks the archive to
-// reject writes from earlier terms from now on. It returns the recent commits that earlier primaries left in
-// the voter's state, and a verdict that shows whether the archive agreed.
+// Promise locks earlier primaries out of the archive, so that the recent commits they saved there can no longer
+// change. It returns those commits, and a verdict that says whether the lockout succeeded.
 //
-// This host must be the Raft leader in the given term, and its databases must already reject writes.
+// This host must be the Raft leader of the given term, and its databases must already reject writes.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
 	old, _, verdict, err := v.update(ctx, 0, func(r *Record, claimActive bool) (*Record, Verdict) {
 		return r.Ask(term, epoch, claimActive)
@@ -394,9 +381,10 @@ func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict,
 	return old.Held, verdict, nil
 }
 
-// Release removes this host's lease as primary from the archive, unless the lease is from a later epoch than
-// the given one. Another host can then get the archive's vote. Call it only when the databases are fenced, or
-// when this primary no longer counts the archive toward its quorum.
+// Release deletes this host's lease from the archive, so that the other host need not wait for it to expire. A
+// lease from a later epoch than the given one is kept.
+//
+// Call Release only when this host has stopped writing or no longer depends on that lease.
 func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	_, _, _, err := v.update(ctx, 0, func(r *Record, _ bool) (*Record, Verdict) { return r.Release(v.cfg.Self, epoch) })
 	if err != nil {
@@ -405,12 +393,12 @@ func (v *Voter) Release(ctx context.Context, epoch uint64) error {
 	return nil
 }
 
-// Lift is the first step in catching up this host from a newer Raft log that is stored in the archive. Raft
-// accepts entries only from a leader, so the archive must briefly act as one. Lift starts a new term in which
-// the archive votes for itself. It returns the stored log and the new term.
+// Lift fetches the copy of the Raft log in the archive, for a host whose own log is older. Raft accepts entries
+// only from a leader, so Lift also reserves a new term in which the caller can pose as one. It returns the log
+// and that term.
 //
-// The arguments give this host's term and last log entry. Lift fails if this host's log is up to date, or if
-// another host holds the lease or is being elected.
+// The arguments are this host's term and last log entry. Lift fails if this host is up to date, or if the other
+// host holds the lease or has just won an election.
 func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raft, uint64, error) {
 	old, _, verdict, err := v.update(ctx, alwaysReread, func(r *Record, claimActive bool) (*Record, Verdict) {
 		if !claimActive && v.rivalElecting() {
@@ -427,8 +415,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read fetches the archive voter's state from the store and returns the voter's last position for each
-// database. Success shows that the state exists and that this host can decrypt it.
+// Read returns the position up to which each database's recent commits are saved in the archive. It bypasses
+// the cache, so success also proves that this host can find and decrypt the data.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {
@@ -440,7 +428,8 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 // Status describes how well the archive is working as a Raft voter, judging by this host's recent requests to
 // it.
 type Status struct {
-	// Number is how many times the voting state in the archive has been written, as far as this host knows.
+	// Number is the highest version number of the hosts' shared object that this host has seen. Each write
+	// increments it.
 	Number uint64
 	Waits  time.Duration // how long requests have been pending or failing, or 0
 	Err    error         // error of the last operation on the store, or nil if it succeeded

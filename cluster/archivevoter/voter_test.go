@@ -108,9 +108,8 @@ func (p *pair) lead(v *Voter, term uint64, terms ...uint64) uint64 {
 	return r.Raft.Term
 }
 
-// claim simulates that a host is the primary in the given epoch, with unarchived commits up to the given
-// transaction ID. From then on, each Raft log write by that host also renews its lease. The returned pointer
-// tracks the latest lease deadline.
+// claim makes a host act as primary of the given epoch, with commits up to the given transaction ID. It returns
+// a pointer to the host's lease deadline, which each renewal updates.
 func (p *pair) claim(v *Voter, epoch, txid uint64) (until *time.Duration) {
 	until = new(time.Duration)
 	v.Claim(&Claimant{Epoch: epoch, Renewed: func(u time.Duration) { *until = u }, Held: func(Held) Held {
@@ -139,8 +138,8 @@ func forEachStore(t *testing.T, test func(t *testing.T, st store.Store)) {
 	})
 }
 
-// The archive follows Raft's rules like any other voter. It votes once per term, does not vote for a candidate
-// with an outdated log, and rejects log entries from the leader of an earlier term.
+// TestVotesAsAnyVoter checks that the voter that the hosts emulate in object storage obeys Raft's rules. It
+// votes once per term, and rejects candidates with outdated logs and leaders of earlier terms.
 func TestVotesAsAnyVoter(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -150,9 +149,8 @@ func TestVotesAsAnyVoter(t *testing.T) {
 		p.vote(p.a, 2, 3, 1, Agreed) // Repeating a granted vote request, as after a lost response, succeeds without a write.
 		p.clock.advance(10 * time.Second)
 		p.vote(p.b, 3, 3, 1, Write)
-		// Host a asks again for the archive's vote in term 2, although host b has since won term 3. Each host
-		// evaluates the archive's voting rules itself, on a cached copy of the archive's state. Host a's copy
-		// is still from term 2, so the request succeeds.
+		// The first host repeats its request for term 2, and its stale cache grants it again. That is harmless,
+		// because the host did win that term.
 		p.vote(p.a, 2, 3, 1, Agreed)
 		p.vote(p.voter("c"), 2, 3, 1, Higher)
 		if known := p.lead(p.a, 2, 1, 1, 1, 2); known != 3 {
@@ -167,9 +165,8 @@ func TestVotesAsAnyVoter(t *testing.T) {
 	})
 }
 
-// A primary's lease in the archive keeps the other host from getting the archive's vote. That host must first
-// see no renewal for a full lease duration. The primary's own deadline is one lease duration after it sent the
-// renewal, minus a safety margin.
+// TestClaimStands checks that a host cannot be elected until it has seen no renewal of the primary's lease for
+// a full lease duration. The primary itself must stop relying on the lease earlier, by a safety margin.
 func TestClaimStands(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -201,9 +198,8 @@ func TestClaimStands(t *testing.T) {
 	})
 }
 
-// A host that becomes leader again must not trust its cache from an earlier term. The cache lists the recent
-// commits that a primary has stored in the archive, and another primary may have replaced them meanwhile.
-// Voter.Held reads this cache, and must report false until it is refreshed.
+// TestHeldInTerm checks that Voter.Held does not return cached commits from an earlier Raft term. Another
+// primary may have replaced them since.
 func TestHeldInTerm(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	held := func(v *Voter, term, want uint64) {
@@ -223,16 +219,15 @@ func TestHeldInTerm(t *testing.T) {
 	p.claim(p.b, 6, 9)
 	p.lead(p.b, 2, 1, 1, 1, 2)
 	held(p.b, 2, 9)
-	// Host a last contacted the archive in term 1, so its cached list of the commits stored there is stale.
-	// Asking it for that list in term 3 must fail.
+	// The first host's cache is from term 1, so it must not be used in term 3.
 	held(p.a, 3, 0)
 	p.a.Claim(nil)
 	p.lead(p.a, 3, 1, 1, 1, 2, 3)
 	held(p.a, 3, 9)
 }
 
-// A host can get the archive's vote without waiting for the primary's lease to expire if the lease is its own,
-// or if the primary has released it.
+// TestClaimIsOver checks two cases in which a host can be elected before the primary's lease expires: the host
+// was that primary itself, or the primary has released the lease.
 func TestClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
@@ -260,7 +255,8 @@ func TestClaimIsOver(t *testing.T) {
 	}
 }
 
-// An unexpired lease no longer blocks a vote once its primary is known to be fenced.
+// TestFencedClaimIsOver checks that a host can be elected before the primary's lease expires if it knows that
+// the primary has stopped writing.
 func TestFencedClaimIsOver(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.claim(p.a, 5, 7)
@@ -271,8 +267,8 @@ func TestFencedClaimIsOver(t *testing.T) {
 	p.vote(p.b, 2, 3, 1, Write)
 }
 
-// A vote or lease renewal takes effect only if the store applied the write. If the store applied it but the
-// response was lost, the voter still reports success.
+// Votes and lease renewals are recorded by writing to object storage. TestLostAnswers checks that they succeed
+// if the write went through but its response was lost, and fail if it never went through.
 func TestLostAnswers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -325,8 +321,8 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// The archive stops acting as a Raft voter if the object that records its votes is deleted or replaced with an
-// older version.
+// TestLostRecord checks that vote requests fail with ErrLost once the object that records past votes has been
+// deleted or rolled back.
 func TestLostRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -362,8 +358,8 @@ func TestLostRecord(t *testing.T) {
 	}
 }
 
-// A host whose Raft log is behind the log stored in the archive can fetch the newer log with Lift, which also
-// starts a new term. Lift fails for a host whose log is up to date.
+// A Raft leader can leave a copy of its log in the archive. TestLift checks that a lagging host can fetch that
+// copy with Lift, and that Lift fails for a host that is up to date.
 func TestLift(t *testing.T) {
 	p := newPair(t, store.NewMemory(nil))
 	p.lead(p.a, 4, 1, 1, 1, 4)
@@ -371,16 +367,15 @@ func TestLift(t *testing.T) {
 	if index, last := log.Last(); err != nil || term != 5 || index != 4 || last != 4 {
 		t.Errorf("term %d, log to %d of term %d, %v", term, index, last, err)
 	}
-	// Host b cannot get the archive's vote in term 5. The Lift call above made the archive itself the candidate
-	// in that term, so its vote is already spent.
+	// Lift has used up the vote for term 5, so no host can get it.
 	p.vote(p.b, 5, 4, 4, Voted)
 	if _, _, err := p.b.Lift(t.Context(), 5, 4, 4); err == nil {
 		t.Error("it leads although the host has all")
 	}
 }
 
-// Decoding the archive voter's stored state fails if the data is malformed, truncated or modified, belongs to
-// another voter, or has a newer format version.
+// TestNoRecord checks that decode rejects data that is malformed, truncated or modified, belongs to another
+// voter, or has a newer format version.
 func TestNoRecord(t *testing.T) {
 	good, err := (&Record{Number: 7, Write: "w", Lease: Claim{1, "a", 2}}).encode(voterID, make([]byte, KeySize))
 	if err != nil {

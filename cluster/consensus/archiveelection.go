@@ -12,10 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence delays a request for the archive's vote until that vote is needed. The archive is a fallback
-// voter, used when no other voting host has responded for Timing.Silence. If another host keeps responding,
-// awaitSilence soon gives up and returns errNotNeeded. Otherwise it returns the client through which to request
-// the vote.
+// awaitSilence waits until no other voting host has responded for Timing.Silence, and then returns the voter
+// that stands in for such a host. If another host keeps responding, awaitSilence soon returns errNotNeeded.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for started := time.Now(); a.c.Silence() < limit; {
@@ -35,14 +33,15 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long a candidate keeps retrying a pre-vote request that the archive has denied. It
-// matches the longest time that Raft waits for votes, which is twice the election timeout. The value assumes
-// the minimum election timeout, archiveElectionTimeout.
+// longestElection is how long a candidate keeps retrying a denied pre-vote. Raft itself waits up to twice its
+// election timeout for votes.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests the archive's vote, or pre-vote, for this node in the given term. The archive denies a pre-vote
-// while another host holds the primary's lease or is being elected. In that case vote retries for up to
-// longestElection, because Raft itself would retry only in its next election, seconds later.
+// vote requests a vote or pre-vote for this node from the third voter, which the hosts emulate in object
+// storage.
+//
+// If a pre-vote is denied because the other host seems active, vote retries for up to longestElection. Raft
+// itself would retry only seconds later.
 func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 	pre bool) (granted bool, known uint64, err error) {
 	v, err := a.awaitSilence(id)
@@ -73,9 +72,8 @@ func (a *archiveVoter) vote(id raft.ServerID, term, lastIndex, lastTerm uint64,
 		default:
 		}
 	}
-	// The archive, acting as a voter, may be in a higher term than this candidate. Reporting that term makes
-	// Raft abandon the election. Report it only if a real vote was denied because this candidate's term is too
-	// low. In all other cases, echo the candidate's own term.
+	// Reporting a higher term makes Raft abandon its election. Do that only if the outdated term is the reason
+	// for a denial, and never for a pre-vote.
 	if pre || verdict != archivevoter.Higher {
 		known = term
 	}
@@ -112,8 +110,8 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// catchUpLoop runs until Raft is closed. When the archive denies its vote because this node's Raft log is
-// outdated, the loop fetches the newer log from the archive.
+// A Raft leader can leave a copy of its log in the archive. catchUpLoop fetches that copy whenever an election
+// shows that this node's log is older. It runs until Raft is closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {
@@ -129,11 +127,10 @@ func (a *archiveVoter) catchUpLoop() {
 	}
 }
 
-// catchUp updates this node's Raft log from a newer log in the archive, for when the host that wrote that log
-// is gone.
+// catchUp brings this node's Raft log up to date from the copy that a former leader left in the archive.
 //
-// Raft accepts entries only from a leader, so catchUp poses as one, using the archive's voter ID. It sends
-// ordinary RPCs to the local Raft instance, so Raft's usual safety checks apply.
+// Raft accepts entries only from a leader, so catchUp poses as one. It sends ordinary RPCs to the local Raft
+// instance, so the usual safety checks apply.
 func (a *archiveVoter) catchUp(ctx context.Context) error {
 	v := a.voter.Load()
 	if v == nil {
@@ -166,9 +163,8 @@ func (c *Consensus) lastEntry() (index, term uint64, err error) {
 	return 0, 0, fmt.Errorf("read entry %d of the local Raft log: %w", index, err)
 }
 
-// send loads a Raft log that was read from the archive into this node's Raft instance. Raft accepts entries
-// only from a leader, so send poses as a peer with the given ID. That peer wins this node's vote, replicates
-// the log, and then hands the leadership to this node.
+// send feeds the given log to this node's own Raft instance by posing as a remote leader with the given ID. It
+// requests this node's vote, replicates the log, and then hands leadership to this node.
 func (a *archiveVoter) send(id string, term uint64, log archivevoter.Raft) error {
 	self := raft.ServerID(a.c.config.Mux.NodeID())
 	own, err := a.c.addresses.ServerAddr(self)

@@ -14,18 +14,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// archiveVoter lets Raft treat the archive as an ordinary peer that casts the third vote. It turns Raft's RPCs
-// to that peer into reads and writes of the object store.
+// archiveVoter emulates a third Raft peer for a two-host cluster, by turning Raft's RPCs into reads and writes
+// of an object in the archive.
 //
-// While another voting host responds, the archive is normally not needed and is not contacted. Replication
-// requests to it block during that time. They do not fail, because errors would make Raft back off.
+// The peer is only a fallback, so replication requests to it block until it is needed. Failing them would make
+// Raft back off, and respond slowly when the need arises.
 type archiveVoter struct {
 	c         *Consensus
 	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil while this node has no access to the archive voter
 	closed    <-chan struct{}
-	// behind wakes catchUpLoop when the archive denies its vote because this node's Raft log is outdated. The
-	// value is the term of that election.
+	// The behind channel wakes catchUpLoop when this node is denied a vote because its Raft log is outdated.
+	// The value is the term of that election.
 	behind chan uint64
 
 	mu           sync.Mutex
@@ -45,9 +45,9 @@ const (
 	// third voter, to commit it. This handles a follower that responds to heartbeats but cannot store entries,
 	// for example because its disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL saves requests to the object store when the archive acts as a Raft voter. After the
-	// leader has written to the archive, its heartbeats to that voter are acknowledged locally for this long.
-	// If the archive also grants the primary's lease, the period follows the lease duration instead.
+	// heartbeatCacheTTL is how long after a write to the archive Raft's heartbeats to it are answered locally,
+	// to save requests. A primary that renews its lease through the archive uses a period based on the lease
+	// duration instead.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the typical time between a new Raft leader's first two log entries. The first is Raft's
 	// no-op entry. With the second, the leader announces that it wants to become primary.
@@ -60,13 +60,12 @@ const (
 	archiveTimeout = 30 * time.Second
 )
 
-// Speak connects Raft to the archive voter (an object store that casts the third vote). From then on, v turns
-// Raft's RPCs for that voter into reads and writes of the store. Pass nil if the voter is unavailable.
+// Speak sets the Voter that answers Raft's RPCs to the third peer of a two-host cluster. That peer is emulated
+// in object storage. Pass nil if it is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
-// Silence returns the time since this node last got a response from another Raft voter, or since startup if it
-// got none. The archive can also be a voter, but it does not count here. If no other node votes, Silence
-// returns the maximum duration.
+// Silence returns the time since this node last got a response from another voting host, or since startup if it
+// got none. If this node is the only voting host, Silence returns the maximum duration.
 func (c *Consensus) Silence() time.Duration {
 	silent := time.Duration(1<<63 - 1)
 	for _, id := range c.Voters() {
@@ -83,13 +82,13 @@ func (a *archiveVoter) leads(term uint64) bool {
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until this node, as leader in the given term, needs the archive to act as the third Raft voter.
-// It then returns the client for that voter. The archive is needed in any of these cases:
+// await blocks until this leader needs the fallback voter, which the hosts emulate in object storage, and then
+// returns it. That voter is needed in any of these cases:
 //   - No other voting host responds.
-//   - This node is the primary and depends on the archive for its lease.
+//   - The primary's lease depends on it.
 //   - A log entry stays uncommitted for stallTimeout.
 //
-// It returns errNotNeeded if the leadership ends or the archive is removed from the voters.
+// await returns errNotNeeded if this node stops being leader of the given term, or if the voter is removed.
 func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter, error) {
 	var since time.Time // when an uncommitted entry was first seen
 	for a.leads(term) {
@@ -117,8 +116,8 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append handles an AppendEntries request that this node, as leader, sends to the archive as the third Raft
-// voter. The archive is only a fallback, so the request blocks until the leader needs it for a quorum.
+// append answers the leader's AppendEntries request to an emulated peer by copying the Raft log to the archive.
+// That peer is only a fallback, so append first blocks until the leader needs the peer for a quorum.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)
@@ -131,8 +130,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	}
 	upTo := req.PrevLogEntry + uint64(len(req.Entries))
 	if n := len(req.Entries); n > 0 && req.Entries[n-1].Type == raft.LogNoop {
-		// A new leader appends a no-op entry, and soon afterwards an entry that makes it a candidate for
-		// primary. Wait briefly for the second entry, so that one write to the archive stores both.
+		// A new leader follows its no-op entry with a second entry almost immediately. Wait briefly for it, to
+		// save a slow write to object storage.
 		a.awaitEntry(upTo, candidacyDelay)
 	}
 	ctx, cancel := a.context()
@@ -148,8 +147,8 @@ func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	*resp = raft.AppendEntriesResponse{RPCHeader: req.RPCHeader, Term: record.Raft.Term, LastLog: last,
 		Success: record.Raft.Term == req.Term && last >= upTo}
 	if len(req.Entries) == 0 && !isHeartbeat(req) {
-		// Raft has no new entries to replicate, and repeats such an empty request soon after this call returns.
-		// Pause here to slow down that loop, but stop as soon as there is a new entry.
+		// This request had no entries, and Raft will send another like it soon after this call returns. Slow
+		// that loop down by pausing, unless a new entry arrives.
 		a.awaitEntry(upTo, a.transport.idleInterval)
 	}
 	return nil
@@ -169,11 +168,11 @@ func (a *archiveVoter) awaitEntry(after uint64, atMost time.Duration) {
 	}
 }
 
-// recentlyAcked reports whether a Raft heartbeat to the archive can be acknowledged locally, which saves a
-// request to the object store. It can if this host recently found its own write in place there, in the given
-// term. It also can during the first stallTimeout in which the store is slow or failing.
+// recentlyAcked reports whether a Raft heartbeat can be answered locally, without a request to the object
+// store. That is allowed if this host recently confirmed that no other leader has written there. It is also
+// allowed for the first stallTimeout of a slow or failing store.
 //
-// Acknowledging too many heartbeats is safe: it only makes the leader step down later.
+// Answering too many heartbeats is safe: the leader only steps down later.
 func (a *archiveVoter) recentlyAcked(v *archivevoter.Voter, term uint64) bool {
 	within := heartbeatCacheTTL
 	if v.Claims() {
@@ -237,8 +236,7 @@ func (c *Consensus) Disk(term uint64) archivevoter.Log {
 		if len(next.Entries) > snapshotThreshold && a.snapshotting.CompareAndSwap(false, true) {
 			go func() { // exits at the latest when Raft shuts down
 				defer a.snapshotting.Store(false)
-				// Ignore the error. If this snapshot fails, the next write of the Raft log to the archive
-				// triggers another attempt.
+				// Ignore the error. If the snapshot fails, the log stays long, so the next call tries again.
 				_ = c.raft.Snapshot().Error()
 			}()
 		}
