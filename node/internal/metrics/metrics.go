@@ -15,8 +15,8 @@ import (
 type Metrics struct {
 	RoleChanges     *prometheus.CounterVec // Role changes of this node; the label "role" is the new role.
 	ArchiveRequests *Requests
-	// EarlyDrops counts the commits dropped early from the node's transaction log because the log reached its
-	// size limit. Commits that are already archived do not count.
+	// EarlyDrops counts the unarchived commits that the transaction log has dropped to stay within its size
+	// limit.
 	EarlyDrops prometheus.Counter
 	// LogSync records the duration, in seconds, of each fsync that makes new commits in the node's transaction
 	// log durable.

@@ -25,12 +25,11 @@ type committedRequest struct {
 }
 
 const (
-	// committedInterval is how often the primary makes new commits durable on a quorum while any node is
-	// watching for durable commits. Each time, other voters must fsync.
+	// committedInterval is how often the primary makes new commits durable on a quorum for
+	// [Syncer.WatchCommitted]. Each time, other voters must fsync.
 	committedInterval = 40 * time.Millisecond
-	// committedIntervalSole is how often a cluster's only voter flushes new commits to disk while any node is
-	// watching for durable commits. Such a flush is costly, because it includes the application's database
-	// files. The interval is therefore longer than in larger clusters.
+	// committedIntervalSole replaces committedInterval in a one-voter cluster. It is longer because such a node
+	// must fsync the database files as well as its log.
 	committedIntervalSole = 100 * time.Millisecond
 	// committedCallTimeout limits how long the primary streams TXIDs in response to one [MethodCommitted]
 	// request.
@@ -85,7 +84,7 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 			return nil
 		}
 		emitted = pos
-		// Sleep until a tick that is common to all databases, so that they can share fsyncs.
+		// Align the sleep across databases, so that they wake together and one fsync can cover them all.
 		if !backoff.SleepAligned(ctx, every) {
 			return nil
 		}
@@ -93,10 +92,10 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 }
 
 // WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum, until
-// ctx is done. A follower gets that TXID from the primary.
+// ctx is done.
 //
-// On the primary, WatchCommitted itself makes new commits durable. That costs fsyncs on the followers. So if
-// any follower is up, it does the work only while hasReaders reports that a client is reading row changes.
+// A follower gets that TXID from the primary. The primary advances it by making followers fsync. To spare them,
+// it pauses while hasReaders returns false, unless no follower is up.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {
@@ -110,8 +109,7 @@ func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders fun
 	}
 }
 
-// errNothingToWatch makes WatchCommitted retry later. It is returned if there is no primary or the database is
-// unknown. A primary with live followers also returns it while no client is reading the database's row changes.
+// errNothingToWatch tells WatchCommitted that there is nothing to do now, and to retry later.
 var errNothingToWatch = errors.New("there is no primary, or no database yet")
 
 func (c *Syncer) watchCommittedOnce(ctx context.Context, name string, hasReaders func() bool) error {

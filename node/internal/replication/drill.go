@@ -56,8 +56,8 @@ func (d *Driller) Run(ctx context.Context) (api.Killed, error) {
 	return killed, nil
 }
 
-// HandleDrill serves [MethodDrill]. It rejects the request if the sender is not a member, this node is not
-// primary in the requested epoch, or the other voters could not elect a new primary.
+// HandleDrill serves a request to test failover by killing this primary's process. It refuses if the other
+// voters could not elect a replacement. The request must come from a member and name the current epoch.
 func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (any, error) {
 	var r drillRequest
 	if err := json.Unmarshal(body, &r); err != nil {
@@ -78,9 +78,8 @@ func (d *Driller) HandleDrill(ctx context.Context, from string, body []byte) (an
 	return struct{}{}, nil
 }
 
-// awaitCanFailOver waits up to drillReadyTimeout until the other voters could elect a primary without this
-// node. That requires enough followers to be caught up. While clients keep syncing new commits, followers are
-// slightly behind most of the time, so a single check would often fail.
+// awaitCanFailOver waits up to drillReadyTimeout for enough followers to catch up that a failover would
+// succeed. It polls because busy followers are slightly behind most of the time.
 func (d *Driller) awaitCanFailOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, drillReadyTimeout)
 	defer cancel()

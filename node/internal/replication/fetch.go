@@ -15,15 +15,12 @@ import (
 )
 
 // FetchMissing obtains a database of which this primary has no usable replica. It returns
-// [database.ErrNoSource] if no responding node has the database.
+// [database.ErrNoSource] if no reachable node has the database.
 //
-// If the cluster state lists the database, FetchMissing fetches it from another node. That is needed if this
-// node's replica was lost, or if an earlier primary created the database and failed before this node had a
-// replica.
+// A database that the cluster already replicates is downloaded from another node.
 //
-// Otherwise another node may have a file that is not replicated yet. FetchMissing then tries to hand the
-// primary role to that node, because only a primary can start replicating a file. If several nodes have such a
-// file, it returns an error that asks the operator to choose.
+// For a new database, FetchMissing tries to hand the primary role to the node that has its file, because only a
+// primary can start replicating. If several nodes have a file, the error asks the operator to choose.
 func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluster.PrimaryTerm) error {
 	if len(o.Cluster.State().Nodes) < 2 {
 		return database.ErrNoSource
@@ -34,9 +31,8 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 	}
 	var holders []string
 	for id, s := range all {
-		// A node also counts as having the file if it has a transaction log for the database. That happens if
-		// it began to replicate the file as primary, but lost that role before it could register the database
-		// with the cluster.
+		// Also count a node that has a transaction log for the database. It was primary, and had just started
+		// to replicate its own file when it lost that role.
 		if _, logged := s.Databases[d.Name]; logged || slices.Contains(s.Files, d.Name) {
 			holders = append(holders, id)
 		}
@@ -56,15 +52,12 @@ func (o *Peers) FetchMissing(ctx context.Context, d *database.Database, r cluste
 		strings.Join(names, " and "), d.Name, names[0])
 }
 
-// HandOverToHolder tries to make another node primary because that node has the file for a new database. Only a
-// primary can start replicating a file. The node is given by its ID.
+// HandOverToHolder tries to make another node primary, so that it can start replicating its file as a new
+// database. It always returns an error that explains why this node is not serving the database.
 //
-// The result is always an error that explains the situation, because this node cannot serve the database either
-// way.
+// The handover is postponed while this node has a new database of its own to add.
 //
-// This node stays primary if it is about to start replicating a file of its own. It also stays primary if it is
-// the only voter and already serves databases, unless the last argument says that the operator chose the other
-// node.
+// An only voter that already serves databases hands over only if the operator chose the other node.
 func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, holder string, chosen bool) error {
 	name := o.Cluster.State().Nodes[holder].Name
 	if own := o.pendingAdoption(ctx); own != "" {
@@ -80,9 +73,8 @@ func (o *Peers) HandOverToHolder(ctx context.Context, d *database.Database, hold
 		failed)
 }
 
-// NoneHasReplica reports whether only a transaction log is left of the database, which is not enough to rebuild
-// the file. That is the case if this node has a log but no usable replica, and no other responding node has a
-// replica.
+// NoneHasReplica reports whether this node has lost its replica and no reachable node has another. The
+// transaction log alone cannot rebuild the database.
 func (o *Peers) NoneHasReplica(ctx context.Context, d *database.Database) bool {
 	return d.LacksReplica() && !o.AnyHasReplica(ctx, d.Name)
 }
@@ -107,9 +99,8 @@ func (o *Peers) AllAlive() bool {
 	return true
 }
 
-// pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or ""
-// if there is none. A switchover should wait for that. The file is on this host and only a primary can start
-// replicating it, so this node would have to become primary again.
+// pendingAdoption returns the name of a local database that this primary is about to add to the cluster, or "".
+// A switchover should wait for it, because the next primary would not have the file.
 func (o *Peers) pendingAdoption(ctx context.Context) string {
 	s := o.Cluster.State()
 	for name := range o.Databases.Registry.Local() {
@@ -150,12 +141,11 @@ func (o *Peers) fetchRegistered(ctx context.Context, d *database.Database, r clu
 	return err
 }
 
-// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". The caller must
-// pass a context that is canceled when this node stops being primary. HandOverTo blocks until then and returns
-// nil, or returns an error if the switchover fails first.
+// HandOverTo starts a switchover to the given node, or to the best candidate if node is "". It returns nil when
+// ctx is canceled, or an error if the switchover fails first.
 //
-// The switchover finishes in the background. It cannot finish earlier, because it waits for the caller to
-// return.
+// The context must be canceled when this node stops being primary. The switchover waits for the caller to
+// return, so it has to finish in the background.
 func (o *Peers) HandOverTo(ctx context.Context, node string) error {
 	return handOver(ctx, node, o.Cluster.Switchover)
 }

@@ -35,9 +35,8 @@ func NewFollower(r *role.Roles, findSeed SeedFinder, link *Link) *Follower {
 // SeedFinder returns the newest archived point of a database, from which a new replica is restored.
 type SeedFinder func(ctx context.Context, name string) (*restore.Point, error)
 
-// maxConcurrentPulls limits how many databases fetch missing transactions at a time. It is high enough to hide
-// network latency. It is low enough that the connection handshakes do not keep the primary from renewing its
-// lease.
+// maxConcurrentPulls limits how many databases fetch missing transactions at a time. Too few would expose
+// network latency. Too many would overload the primary with handshakes and delay its lease renewal.
 const maxConcurrentPulls = 16
 
 // FollowerSession is the state of following one primary in one epoch: the subscription to the primary's live
@@ -101,8 +100,8 @@ func (r *Follower) seedSources(primary string) []string {
 // pages that differ.
 const MethodReseed = "node.reseed"
 
-// HandleReseed serves [MethodReseed]. It blocks until all of this follower's replicas are repaired and have
-// caught up, or until ctx is done.
+// HandleReseed compares this follower's replicas with the primary's files and fetches the pages that differ. It
+// blocks until all replicas have caught up or ctx is done.
 func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, error) {
 	l := r.current.Load()
 	if l == nil {
@@ -120,11 +119,10 @@ func (r *Follower) HandleReseed(ctx context.Context, _ string, _ []byte) (any, e
 	return nil, nil
 }
 
-// RepairPages starts a repair of the replica d, given the result of a check that found damaged pages. The
-// returned channel is closed when the repair is finished.
+// RepairPages starts repairing the damaged pages that a check found in d. The returned channel is closed when
+// the repair is finished. It is nil if this node is not currently replicating d.
 //
-// If this node is not following a primary, RepairPages returns nil and false. If it is following one but not
-// replicating d, it returns nil and true.
+// The boolean reports whether this node is following a primary.
 func (r *Follower) RepairPages(d *database.Database, found *dbfile.Report) (done <-chan struct{}, follows bool) {
 	l := r.current.Load()
 	if l == nil {

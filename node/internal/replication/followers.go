@@ -14,8 +14,8 @@ import (
 // response.
 const followerExpiry = time.Minute
 
-// syncedRepeat is how often a heartbeat also carries the quorum-durable TXIDs that have not changed. A follower
-// may lack them although it has responded, because it restarted or had not opened the database yet.
+// syncedRepeat is how often a heartbeat repeats each database's highest quorum-durable TXID, even if unchanged.
+// A follower may have restarted or opened the database since the last time.
 const syncedRepeat = 5 * time.Second
 
 // followerTracker records, on the primary, each follower's last heartbeat response. It is safe for
@@ -41,8 +41,8 @@ type followerState struct {
 	behind    bool
 	sent      map[string]walstream.Position
 	positions map[string]walstream.Position
-	// synced maps each database to its highest TXID that was durable on a quorum when the primary sent the last
-	// answered heartbeat. It is cleared every syncedRepeat, so that the next heartbeat carries all TXIDs.
+	// The quorum-durable TXID that this follower was last told for each database. It is cleared every
+	// syncedRepeat, to force a resend.
 	synced          map[string]walstream.TXID
 	syncedClearedAt time.Time
 }
@@ -59,9 +59,8 @@ func (t *followerTracker) caughtUp(id string) bool {
 	return f != nil && f.caughtUp && time.Since(f.at) < 5*heartbeatInterval
 }
 
-// changedSynced returns the entries of the synced map that the next heartbeat to a follower must carry. The map
-// holds each database's highest TXID that is durable on a quorum. An entry is omitted if it is unchanged since
-// the last heartbeat that the follower answered, except once per syncedRepeat.
+// changedSynced selects the quorum-durable TXIDs to include in a follower's next heartbeat. It omits those that
+// the follower has recently received.
 func (t *followerTracker) changedSynced(id string, synced map[string]walstream.TXID) map[string]walstream.TXID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -87,9 +86,8 @@ func (t *followerTracker) wantsPositions(id string) bool {
 	return f == nil || f.behind
 }
 
-// recordResponse records a follower's response to a heartbeat, and returns the follower's durable position in
-// each database. The two map arguments describe the primary at the time of the heartbeat. The first holds its
-// latest positions, and the second the TXIDs that were durable on a quorum.
+// recordResponse records a heartbeat that the primary sent and the follower's response to it. It returns the
+// follower's durable position in each database.
 func (t *followerTracker) recordResponse(id string, sent map[string]walstream.Position, synced map[string]walstream.TXID,
 	a quorum.Response, now time.Time) map[string]walstream.Position {
 	t.mu.Lock()

@@ -147,7 +147,7 @@ func TestHeartbeatTargets(t *testing.T) {
 	}
 }
 
-// A follower can respond to a heartbeat without having used its TXIDs, so unchanged ones are repeated periodically.
+// Heartbeats periodically repeat an unchanged TXID, in case the follower missed it.
 func TestSyncedIsRepeated(t *testing.T) {
 	tracker := newFollowerTracker()
 	all, start, sent := map[string]walstream.TXID{"a": 1}, time.Now(), 0

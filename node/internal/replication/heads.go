@@ -16,16 +16,15 @@ type headCache struct {
 	client *pull.Client
 
 	mu sync.Mutex
-	// fetched is set once the primary's log positions have been requested, even if the request failed. It is
-	// guarded by mu.
+	// The fetched flag means that filling the cache has been attempted, successfully or not. Guarded by mu.
 	fetched bool
 	// last maps each database to the last position in the primary's transaction log. It is nil if the latest
 	// request for these positions failed. It is guarded by mu.
 	last map[string]walstream.Position
 }
 
-// headsTimeout limits the request for the primary's last log positions. Without a response, the follower checks
-// each database for missing transactions separately.
+// headsTimeout limits the request that fills a headCache. It can be short, because the cache is only an
+// optimization.
 const headsTimeout = time.Second
 
 // get returns the last position of a database in the primary's transaction log, and whether that position is

@@ -44,10 +44,10 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// The primary sends heartbeats in rounds. A node fsyncs its log before it responds, and no quorum needs the
-// responses of nonvoting replicas, so those replicas take turns. A round normally includes at most
-// replicasPerRound of them. In a large cluster it includes more, so that each replica can measure its lag at
-// least every maxReplicaRounds rounds.
+// Each heartbeat costs its receiver an fsync, so nonvoting replicas take turns receiving them.
+//
+// A round of heartbeats normally includes at most replicasPerRound such replicas. A large cluster includes
+// more, so that each gets a heartbeat at least every maxReplicaRounds rounds.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3
@@ -129,8 +129,7 @@ func (h *Heartbeats) send(ctx context.Context, r *role.Session, id string, own *
 	h.PublishSynced(r)
 }
 
-// publishInterval is the minimum time between updates of the databases' highest TXIDs that are durable on a
-// quorum. An update is costly, because there may be thousands of databases.
+// publishInterval rate-limits [Heartbeats.PublishSynced], which is costly with thousands of databases.
 const publishInterval = 20 * time.Millisecond
 
 // PublishSynced records in each database's Progress the highest TXID that is durable on a quorum. It is
@@ -138,8 +137,7 @@ const publishInterval = 20 * time.Millisecond
 func (h *Heartbeats) PublishSynced(r *role.Session) {
 	now := time.Now()
 	if last := h.followers.publishedAt.Load(); last != nil && now.Sub(*last) < publishInterval {
-		// The previous run was too recent, so do nothing. The heartbeat loop calls this method periodically and
-		// will pick up any changes.
+		// Skipping this call loses nothing, because the heartbeat loop calls again soon.
 		return
 	}
 	h.followers.publishedAt.Store(&now)

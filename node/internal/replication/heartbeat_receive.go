@@ -7,10 +7,11 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/quorum"
 )
 
-// Receive handles a heartbeat on a follower; it is used as [quorum.Responder.OnHeartbeat]. It returns a
-// function that the caller invokes with this node's log positions. That function updates each database's lag
-// and makes the follower fetch transactions that it has missed. Receive returns nil unless this node follows
-// the sender in the heartbeat's epoch.
+// Receive handles a heartbeat on a follower, as [quorum.Responder.OnHeartbeat]. It returns nil unless the
+// sender is this node's primary in the heartbeat's epoch.
+//
+// The caller then passes this node's log positions to the returned function, which detects lag and missed
+// transactions.
 func (h *Heartbeats) Receive(from string, q quorum.Request) (compare func(own *quorum.Ends)) {
 	now := time.Now()
 	session := h.follower.FollowerSession()

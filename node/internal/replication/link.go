@@ -63,9 +63,8 @@ func (l *Link) Publisher() (_ *stream.Publisher, done func() error, err error) {
 	}, nil
 }
 
-// TrackErrors starts tracking problems with the external NATS server, so that [Link.Status] can report them.
-// The returned function forgets the problems. Call it when the node's role ends: a primary publishes and a
-// follower subscribes, so the problems of one role may not affect the other.
+// TrackErrors starts collecting problems with the external NATS server for [Link.Status]. Call the returned
+// function when the node's role changes, because the old role's problems might no longer apply.
 func (l *Link) TrackErrors() (troubles *stream.Troubles, end func()) {
 	troubles = stream.NewTroubles(l.config.NATS, l.logger)
 	l.troubles.Store(troubles)
@@ -100,9 +99,9 @@ func (l *Link) Serve(conn net.Conn, from string) {
 	}
 }
 
-// Subscriber returns a subscriber to the primary's live stream of transactions. The dial function connects to
-// the primary, and is not used with an external NATS server. The troubles argument comes from
-// [Link.TrackErrors].
+// Subscriber returns a subscriber to the primary's live stream of transactions. With an external NATS server,
+// it records connection problems in the given tracker. Otherwise it uses the dial function to connect to the
+// primary.
 func (l *Link) Subscriber(c stream.SubscriberConfig, dial func(context.Context) (net.Conn, error),
 	troubles *stream.Troubles) (*stream.Subscriber, error) {
 	c.Cluster, c.Logger = l.cluster.State().ClusterID, l.logger

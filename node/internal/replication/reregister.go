@@ -12,12 +12,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// CheckCanReregister checks whether replication of a database that was removed from the cluster can resume from
-// this node's file. This node must be the primary in the given epoch. The check fails in these cases:
-//   - Another node has a usable replica with newer commits.
-//   - Another node has a writable file of the database, which applications may have changed.
-//   - A node that stores databases does not respond. This is tolerated if this node's transaction log of the
-//     database ends in the given epoch, because the log is then known to be complete.
+// CheckCanReregister checks whether this primary's file can be used to resume replicating a database that was
+// removed from the cluster. It fails if another node may have newer data.
+//
+// An unreachable node that stores databases also fails the check, unless the database was still replicated in
+// the given epoch. In that case this primary has every commit.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {
@@ -37,8 +36,7 @@ func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walst
 	return nil
 }
 
-// CheckNoneAhead returns an error if a responding node has a usable replica with commits that this node
-// lacks, or has a writable file of the database that applications may have changed.
+// CheckNoneAhead returns an error if a reachable node may have newer data for the database than this node.
 func (o *Peers) CheckNoneAhead(ctx context.Context, name string) error {
 	return checkNoNewerData(o.Cluster.State().Nodes, name, lastTxns(o.Shared.TXLog)[name], o.inventories(ctx))
 }
@@ -49,9 +47,8 @@ func (o *Peers) NoneHasFile(ctx context.Context, name string) bool {
 	return noneHasFile(o.Cluster.State().Nodes, o.Cluster.Self(), name, o.inventories(ctx))
 }
 
-// noneHasFile reports whether it is certain that no other node has a file for the named database. Both usable
-// replicas and writable files count. The last argument holds the file lists that the other nodes sent, by node
-// ID. A missing list makes the result false, unless that node is a witness.
+// noneHasFile reports whether it is certain that no other node has a usable file for the named database. The
+// result is false if a node other than a witness has not reported its files.
 func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]quorum.Inventory) bool {
 	for id, n := range nodes {
 		if _, answered := all[id]; !answered && id != self && !n.Witness {
@@ -66,8 +63,8 @@ func noneHasFile(nodes map[string]state.Node, self, name string, all map[string]
 	return true
 }
 
-// checkNoNewerData returns an error if a responding node may have newer data of the database than this
-// node, whose last transaction is given. The error names that node and the operator's next step.
+// checkNoNewerData returns an error if another node's inventory suggests that it has newer data than this node.
+// The error names that node and the operator's next step.
 func checkNoNewerData(nodes map[string]state.Node, name string, own quorum.LastTxn, all map[string]quorum.Inventory) error {
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		inventory, node := all[id], nodes[id].Name

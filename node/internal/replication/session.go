@@ -13,10 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/stream"
 )
 
-// raftReplayGrace is how long a node that has just started following a primary waits before it resumes
-// replicating a database that was unregistered. After a restart, the cluster state may still list such a
-// database until Raft has replayed its log. Acting on that stale state would take over a file that applications
-// now use directly.
+// raftReplayGrace gives Raft time to replay its log after a restart. Until then, the cluster state may still
+// list a database that was removed from the cluster. A follower that acted on this would take over a file that
+// applications now use directly.
 const raftReplayGrace = 300 * time.Millisecond
 
 // run receives the primary's live stream of transactions and maintains one worker goroutine per replicated

@@ -79,8 +79,8 @@ func (c *Syncer) syncOnce(ctx context.Context, r *role.Session, d *database.Data
 	}
 	nodes, err := c.awaitQuorum(ctx, r, d, pos)
 	if errors.Is(err, dbfile.ErrDeposed) {
-		// This node lost the primary role. Report the commit as unconfirmed, so that the caller does not retry
-		// on the new primary. That retry could succeed although the new primary lacks the commit.
+		// This node is no longer primary. Keep the caller from repeating the sync on the new primary, which
+		// could report success without having the commit.
 		err = fmt.Errorf("%w: %w", api.ErrUnconfirmed, err)
 	}
 	if err != nil {
@@ -118,9 +118,8 @@ func (c *Syncer) awaitQuorum(ctx context.Context, r *role.Session, d *database.D
 
 // syncLocal fsyncs this node's transaction log and records that pos is durable on this node.
 //
-// If at most two hosts vote, syncLocal also fsyncs the database's files. Such a cluster has a single voter or
-// can shrink to one at any time. After a restart, a single voter trusts its database file over its log, so it
-// could lose a commit that is only in the log.
+// With one or two voting hosts, it also fsyncs the database files. This node could restart as the only voter,
+// and would then rely on those files rather than on its log.
 func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Database, pos walstream.Position) error {
 	if err := c.Shared.TXLog.Sync(ctx); err != nil {
 		return err
@@ -134,9 +133,8 @@ func (c *Syncer) syncLocal(ctx context.Context, r *role.Session, d *database.Dat
 	return nil
 }
 
-// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. After a
-// restart, an only voter trusts its database files over its transaction log. A power loss could then undo
-// commits that are durable only in the log. To prevent that, MayBeSole fsyncs the files of all open databases.
+// MayBeSole prepares this node to become the cluster's only voter, and reports whether it is ready. It fsyncs
+// all open databases, because an only voter recovers from a crash using those files, not its transaction log.
 func (c *Syncer) MayBeSole() bool {
 	for _, d := range c.Databases.All() {
 		if err := d.SyncFiles(context.Background()); err != nil && !errors.Is(err, dbfile.ErrAbsent) {

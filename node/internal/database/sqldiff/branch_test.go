@@ -13,9 +13,8 @@ import (
 	"time"
 )
 
-// threeWayDiff compares two databases that have diverged. Its three SQL arguments, in order, create the common
-// state, change the quarantined copy, and change the current database. It returns the current database's path,
-// the generated SQL and the report.
+// threeWayDiff builds two databases from the same initial SQL, applies different changes to each, and compares
+// them. It returns the second database's path, the generated SQL and the report.
 func threeWayDiff(t *testing.T, before, lost, later string) (now, sql string, report Report) {
 	t.Helper()
 	kept, now := pair(t, before, lost, later)
@@ -45,9 +44,7 @@ func compareFrom(t *testing.T, branch, kept, now string, report *Report) *string
 	return &sql
 }
 
-// Compare generates SQL that recovers the changes that a failover discarded. Running it must preserve the
-// cluster's later commits, and skip changes that conflict with them. The cases cover a range of schemas, names
-// and values.
+// The generated recovery SQL must restore changes lost in a failover, without undoing any later commit.
 func TestLostComesBack(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct{ name, before, lost, later, query, want string }{
@@ -195,9 +192,8 @@ func rowsOf(t *testing.T, path string) map[string]string {
 	return all
 }
 
-// The SQL that Compare generates preserves the cluster's changes, and each quarantined change is either
-// restored or counted as a conflict. The test makes random edits to both the quarantined copy and the cluster's
-// database.
+// Two copies of a database get different random edits. Merging the first into the second must preserve the
+// second's edits. Each edit of the first must be applied or counted as a conflict.
 func TestRandomEdits(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -254,7 +250,8 @@ func TestRandomEdits(t *testing.T) {
 	}
 }
 
-// A conflict clause in the schema must not let the generated SQL replace a row, or skip a change unreported.
+// The SQL from Compare must report a UNIQUE violation as a conflict, even if the table has a clause such as ON
+// CONFLICT REPLACE.
 func TestSchemaConflictClause(t *testing.T) {
 	t.Parallel()
 	for _, clause := range []string{"REPLACE", "IGNORE", "ROLLBACK"} {
@@ -271,7 +268,7 @@ func TestSchemaConflictClause(t *testing.T) {
 	}
 }
 
-// A quarantined delete must not remove a value that the cluster wrote to a column that it added later.
+// A failover loses a DELETE, and the row then gets a value in a new column. Recovery must not delete that row.
 func TestDeleteWithAddedColumn(t *testing.T) {
 	t.Parallel()
 	now, sql, report := threeWayDiff(t, "CREATE TABLE t(id INTEGER PRIMARY KEY, v); INSERT INTO t VALUES(1,'a')",

@@ -67,8 +67,8 @@ INSERT INTO taken VALUES('r','s',x'00ff');
 INSERT INTO types VALUES(1),('1'),(1.0),(x'31'),(NULL),(''),(x''),('it''s'),(char(0,27,10)||'é');
 INSERT INTO counted(at,yes) VALUES('2026-01-01 00:00:00',1);`
 
-// The SQL that Compare generates makes the current database's rows equal to those of the quarantined copy, for
-// many kinds of table. SQL text inside values or comments is not executed.
+// Running the SQL from Compare makes the second database's rows equal to the first's, for many kinds of table.
+// SQL text inside values or comments is not executed.
 func TestStatementsMakeTheKeptCopy(t *testing.T) {
 	kept, now := pair(t, kinds, `
 UPDATE rows SET b='kept' WHERE a=1; INSERT INTO rows VALUES(4,'only kept');

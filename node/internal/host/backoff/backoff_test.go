@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Throttle is told how long some work took, and sleeps nine times as long, up to MaxThrottle.
+// The Throttle function sleeps nine times the given duration, up to MaxThrottle.
 func TestRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for took, want := range map[time.Duration]time.Duration{

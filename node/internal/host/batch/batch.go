@@ -14,21 +14,20 @@ type Group[T any] struct {
 	// Overlap is how long one execution of the work function may last before the next may start alongside it.
 	// If Overlap is zero, executions never overlap.
 	Overlap time.Duration
-	// Gather briefly delays each execution of the work function, so that callers that call Do in a loop can
-	// rejoin in time. Without the delay, the callers that were just served miss the next execution. They then
-	// split into two groups that take turns, and each execution serves only one group.
+	// Gather makes each batch wait briefly for more calls to Do. Without it, goroutines that call Do in a loop
+	// split into two alternating batches instead of sharing one.
 	Gather bool
 
 	mu sync.Mutex
 	// next is the batch of callers whose work has not started yet, or nil. Guarded by mu.
 	next *run[T]
-	// last is the batch of callers whose work started most recently, or nil. Guarded by mu.
+	// The most recently started batch of Do calls, or nil. Guarded by mu.
 	last *run[T]
 	// failedGathers counts consecutive failed attempts to enlarge a batch by waiting for more callers. It is
 	// capped at maxFailedGathers. Guarded by mu.
 	failedGathers int
-	// skipGathers is the number of upcoming batches that start without waiting for more callers, because recent
-	// waits were in vain. Guarded by mu.
+	// skipGathers is how many upcoming batches ignore the Gather option, because its delay has not paid off
+	// lately. Guarded by mu.
 	skipGathers int
 }
 
@@ -42,21 +41,18 @@ type run[T any] struct {
 	started time.Time // when the batch's work started
 	done    chan struct{}
 	ended   time.Time // this and the following fields are valid once done is closed
-	// demand estimates how many callers the next batch can expect. It is the size of this batch plus the number
-	// of callers that were queued behind it when its work ended.
+	// The expected size of the next batch: this batch's size plus the calls already queued when it finished.
 	demand int
 	result T
 	err    error
 }
 
 const (
-	// maxGather limits how long a batch waits for more callers. The wait is normally based on how long the
-	// previous batch took. After an outage, that would be far too long, and the awaited callers may have given
-	// up.
+	// maxGather caps how long a batch waits for more calls to Do. The wait scales with the previous batch's
+	// duration, which an outage can make very long.
 	maxGather = 10 * time.Millisecond
-	// maxFailedGathers caps an exponential backoff. A batch may wait for more callers, and too few may come.
-	// After n such failures in a row, the next 2^n-1 batches start without waiting. This constant is the
-	// largest n.
+	// maxFailedGathers caps the backoff of the Gather option. After n fruitless delays in a row, the next 2^n-1
+	// batches start immediately.
 	maxFailedGathers = 6
 )
 
@@ -103,8 +99,8 @@ func (s *Group[T]) join() (current, previous *run[T], leads bool) {
 	return current, s.last, leads
 }
 
-// finish marks a batch's work as done, which wakes its callers and lets the next batch start. It first records
-// how many callers are waiting in total, so that the next batch knows how many to expect.
+// finish marks a batch as done, which wakes its callers. It also estimates the next batch's size, assuming that
+// these callers will call Do again.
 func (s *Group[T]) finish(current *run[T]) {
 	s.mu.Lock()
 	current.demand = current.callers
@@ -116,14 +112,13 @@ func (s *Group[T]) finish(current *run[T]) {
 	close(current.done)
 }
 
-// gather delays the start of the current batch, so that the previous batch's callers can call Do again and
-// join. For example, if the previous batch served five callers while three more queued up, gather waits until
-// the current batch has eight.
+// gather delays a batch until it reaches its expected size, so that goroutines that call Do in a loop can share
+// it.
 //
-// The delay is at most maxGather. It is also no longer than the previous batch took, because a caller that
-// misses this batch would wait about that long for the next.
+// The delay is at most maxGather. It is also no longer than the previous batch took, which is about what a
+// latecomer loses by missing this batch.
 //
-// If fewer than half of the missing callers arrive, later batches skip the delay, with exponential backoff.
+// If the delay attracts too few calls, later batches skip it, with exponential backoff.
 func (s *Group[T]) gather(current, previous *run[T]) {
 	wait := min(previous.ended.Sub(previous.started), maxGather) - time.Since(previous.ended)
 	half, worthwhile := s.planGather(current, previous)
@@ -146,9 +141,8 @@ func (s *Group[T]) gather(current, previous *run[T]) {
 	s.skipGathers = 1<<s.failedGathers - 1
 }
 
-// planGather decides whether the current batch should wait for more callers before it starts. If so, it stores
-// the desired batch size in current.target and returns true. The wait counts as a success if half of the
-// missing callers arrive, and the integer result is the batch size at that point.
+// planGather reports whether a batch should wait for more calls, and if so sets its target size. It also
+// returns the size halfway to that target, which the batch must reach for the wait to count as useful.
 func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,9 +154,8 @@ func (s *Group[T]) planGather(current, previous *run[T]) (half int, worthwhile b
 	return (current.callers + previous.demand + 1) / 2, true
 }
 
-// await waits for this batch's work to end, so that the next batch can start. If the argument is nonzero, await
-// gives up once the work has run for that long, which lets the two batches overlap. It returns true if the work
-// has ended.
+// await waits for r to finish, and reports whether it did. A nonzero overlap is a timeout, measured from the
+// start of r.
 func (r *run[T]) await(overlap time.Duration) bool {
 	select {
 	case <-r.done:

@@ -106,8 +106,8 @@ func testGather(t *testing.T) {
 	}
 }
 
-// With the Gather option, a batch waits briefly for more callers. If they never come, the Group must back off
-// and wait less and less often. The test checks that the backoff reaches its maximum.
+// The Gather option delays each batch to collect more calls. If none arrive, the delay must be skipped more and
+// more often.
 func TestGatherInVain(t *testing.T) { synctest.Test(t, testGatherInVain) }
 
 func testGatherInVain(t *testing.T) {
@@ -124,8 +124,8 @@ func testGatherInVain(t *testing.T) {
 			if left == 0 {
 				return 0, nil
 			}
-			// Queue the next caller while this batch is still running. The Group then expects both callers in
-			// the next batch. It waits in vain, because each caller calls Do only once.
+			// Queue a second call while the first is running. The next batch then waits in vain for the first
+			// caller to return.
 			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)
@@ -156,8 +156,7 @@ func testGatherIsBounded(t *testing.T) {
 	})
 	<-begun
 	start := time.Now()
-	// This call queues behind a batch that takes a second. The Group then waits for that batch's caller to call
-	// again, which never happens. The wait must time out quickly.
+	// The previous call takes a second. The Gather option must not add a similarly long delay to this call.
 	_, _ = s.Do(context.Background(), func() (int, error) { return 0, nil })
 	if took := time.Since(start); took > time.Second+maxGather {
 		t.Errorf("took %v: it waited for the other one as long as that had taken", took)

@@ -40,8 +40,7 @@ type reading struct {
 	steady time.Duration
 }
 
-// at estimates what the sampled wall clock shows at another moment, by adding the time elapsed since the
-// sample. The argument is the value of CLOCK_BOOTTIME at that moment.
+// The at method extrapolates a wall clock reading to the given CLOCK_BOOTTIME.
 func (r reading) at(steady time.Duration) time.Time { return r.time.Add(steady - r.steady) }
 
 // New returns a Clock that starts at the host's current time.
@@ -61,11 +60,11 @@ func newClock(read func() (time.Time, time.Duration)) *Clock {
 	return c
 }
 
-// Now returns the current time for use in timestamps. That is normally the host's wall clock.
+// Now returns the current time for use in timestamps. That is normally the host's wall clock, unless more of
+// the other known clocks agree on a different time.
 //
-// To guard against a wrong wall clock, Now compares it with the clocks of other nodes and of the archive, and
-// goes with the largest group that agrees. If the wall clock jumps by more than a minute, Now ignores the jump
-// until other clocks confirm it. See also [Clock.Follow].
+// If the wall clock jumps by more than a minute, Now ignores the jump until other clocks confirm it. See also
+// [Clock.Follow].
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,15 +84,14 @@ func (c *Clock) nowLocked() (now, wall time.Time) {
 	return c.last.time, wall
 }
 
-// agreed holds a vote on the current time and returns the winner. Each of the given times votes for all times
-// within maxSkew of it. A tie goes to the earlier argument.
+// agreed returns the time that has the most other arguments within maxSkew of it. A tie goes to the earlier
+// argument.
 //
-// The first argument is the previous winner, advanced by the time elapsed since. Unless it disagrees with the
-// host's wall clock, it is left out, so that this host does not vote twice.
+// The first argument is the previous result, advanced to the present. It takes part only if it disagrees with
+// the wall clock.
 func agreed(previous, wall time.Time, others []time.Time) time.Time {
 	all := append([]time.Time{previous, wall}, others...)
-	// The first two entries both come from this host. If they agree, keep only the wall clock, so that this
-	// host does not get two votes.
+	// Both previous and wall come from this host. If they agree, count them as one clock.
 	if near(previous, wall) {
 		all = all[1:]
 	}
@@ -123,9 +121,8 @@ func describeOffset(a, b time.Time) string {
 
 func near(a, b time.Time) bool { return a.Sub(b).Abs() <= maxSkew }
 
-// CheckHost returns an error if the host's wall clock is more than a minute away from the time used for commit
-// timestamps ([Clock.Now]). In that case, a time that a user reads from the host's clock does not match those
-// timestamps.
+// CheckHost returns an error if the host's wall clock is more than a minute away from [Clock.Now], which other
+// nodes' clocks can correct. Commit timestamps then do not match the time that a user sees on this host.
 func (c *Clock) CheckHost() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -145,9 +142,8 @@ func (c *Clock) Observe(name string, remote time.Time) {
 	c.others[name] = reading{remote, steady}
 }
 
-// Follow records the time that the primary has reported, so that [Clock.Now] takes it into account. If this
-// Clock is more than a minute away from that time, it adopts the primary's time. Timestamps then do not jump if
-// this node becomes primary.
+// Follow is like [Clock.Observe], but for the primary's time. If c is more than a minute off, it adopts that
+// time, so that timestamps do not jump if this node becomes primary.
 func (c *Clock) Follow(name string, primaryTime time.Time) {
 	c.Observe(name, primaryTime)
 	c.mu.Lock()

@@ -20,8 +20,8 @@ func newHost(ahead time.Duration) *host {
 	return h
 }
 
-// Clock.Now ignores large jumps of the wall clock in either direction, and CheckSkew reports them. A step of a
-// few seconds does change the result of Clock.Now.
+// Clock.Now follows a wall clock change of a few seconds. It ignores a change of an hour or more, which
+// CheckSkew reports.
 func TestJumps(t *testing.T) {
 	h := newHost(0)
 	for _, ahead := range []time.Duration{2 * time.Hour, 0, -2 * time.Hour, 40 * 24 * time.Hour, 0, -time.Hour, 5 * time.Second, 0} {

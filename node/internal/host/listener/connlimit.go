@@ -29,8 +29,8 @@ type limiter struct {
 	idleSeq uint64 // incremented whenever a connection opens or becomes idle; guarded by mu
 }
 
-// onStateChange is the server's ConnState hook. The server calls it in order for each connection, and for a
-// new connection before accepting the next.
+// onStateChange is the server's ConnState hook, which enforces the connection limit. It relies on the server
+// reporting each new connection before accepting another.
 func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,8 +51,8 @@ func (c *limiter) onStateChange(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// evictLocked closes the connection that has been idle the longest. An idle one always exists: only a new
-// connection can exceed the limit, and a new connection counts as idle.
+// evictLocked closes the connection that has been idle the longest. If all others are busy, that is the one
+// just accepted.
 func (c *limiter) evictLocked() {
 	var longest net.Conn
 	for conn, since := range c.conns {

@@ -157,8 +157,8 @@ func (w *Writer) ReadFrom(r io.Reader) (total int64, err error) {
 	}
 }
 
-// enqueueWait queues a copy of text, and reports whether it did. If the queue is full, it waits for room
-// until the queue has made no progress for stallTimeout. It does not wait if stalled is already true.
+// enqueueWait queues a copy of text, and reports whether it did. It waits for room in a full queue, but gives
+// up after stallTimeout without progress. Pass true to skip the wait.
 func (w *Writer) enqueueWait(text []byte, stalled bool) bool {
 	for !w.enqueue(text) {
 		if stalled {

@@ -17,9 +17,8 @@ const (
 	// burstPercent replaces Go's default GC percentage during a burst of frequent garbage collections.
 	burstPercent   = 300
 	defaultPercent = 100
-	// maxSmallHeap is the largest live heap for which PaceGC raises the GC percentage from 100 to 300. The heap
-	// can then grow by an extra 200% of its live size, so this limit also caps the extra memory. A larger heap
-	// is collected rarely enough.
+	// maxSmallHeap is the largest live heap for which PaceGC trades memory for fewer collections. A larger heap
+	// would need too much extra memory, and is collected rarely enough.
 	maxSmallHeap = 12 << 20
 )
 
@@ -68,8 +67,8 @@ func PaceGC(ctx context.Context) {
 // nextGC returns a channel that is closed after a future garbage collection, normally the next one.
 func nextGC() <-chan struct{} {
 	collected := make(chan struct{})
-	// The cleanup runs once a garbage collection frees this object. Go packs tiny pointer-free objects
-	// together, and a live neighbor would delay the cleanup. So allocate an object that holds a pointer.
+	// Detect a collection by attaching a cleanup to an unreachable object. The object holds a pointer, because
+	// Go may delay freeing tiny pointer-free objects.
 	runtime.AddCleanup(new(*byte), func(c chan struct{}) { close(c) }, collected)
 	return collected
 }

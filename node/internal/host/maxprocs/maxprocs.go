@@ -1,14 +1,13 @@
 // Package maxprocs adapts GOMAXPROCS and garbage collection (see [PaceGC]) to the load of the process.
 //
-// Under light load it sets GOMAXPROCS to 1. A commit then passes from one goroutine to the next without waking
-// another thread at each step, which costs more than the work itself. (The Go scheduler wakes a thread whenever
-// a goroutine becomes runnable and a processor is idle.)
+// Under light load it sets GOMAXPROCS to 1. With idle processors, the Go scheduler wakes a thread each time a
+// commit passes to the next goroutine. Those wake-ups cost more than the work itself.
 //
-// With one processor, every goroutine waits for the one that holds it, even during a write to a slow disk. The
+// With one processor, a single slow goroutine delays all others, even if it is just writing to a slow disk. The
 // package therefore lowers GOMAXPROCS only if both CPU usage and scheduling latency are low.
 //
-// The load is measured periodically, so a sudden peak is noticed late. When thousands of databases change role,
-// that delay could hold up lease renewal. Call [Boost] before such work.
+// The load is measured periodically, so a sudden peak is noticed late. A failover with thousands of databases
+// is such a peak, and could hold up lease renewal. Call [Boost] before such work.
 package maxprocs
 
 import (
@@ -36,9 +35,8 @@ const (
 	lowerAfterSamples = 10
 	// A goroutine that waits this many seconds to be scheduled counts as late.
 	longWait = 0.01
-	// maxLate is how many times goroutines may be scheduled late between two load measurements. Any more means
-	// that one processor is not enough. The number is low because the runtime records only a fraction of all
-	// delays.
+	// maxLate is how many long scheduling delays one load sample may show before GOMAXPROCS=1 is ruled out. It
+	// is small because the runtime reports only some delays.
 	maxLate = 3
 )
 
@@ -110,9 +108,8 @@ type load struct {
 	quietSamples int // consecutive samples with low CPU usage and few scheduling delays
 }
 
-// addSample records a measurement of the load, and updates the decision whether the process can run with
-// GOMAXPROCS=1. The arguments are the CPU usage in cores, and the number of long scheduling delays since the
-// previous measurement.
+// addSample updates whether the load counts as low. It takes the CPU usage in cores, and the number of long
+// scheduling delays since the previous sample.
 func (l *load) addSample(used float64, late uint64) {
 	if l.quietSamples++; used >= lowerThreshold || late > maxLate {
 		l.quietSamples = 0

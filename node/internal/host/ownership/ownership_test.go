@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Explain, Logger and ExplainDatabase suggest chown only for permission errors on files that belong to
-// root. The test's own user stands in for root, so that the test needs no privileges.
+// An Advisor suggests chown only for permission errors on files that belong to root. The test's own user stands
+// in for root, so that the test needs no privileges.
 func TestAdvice(t *testing.T) {
 	dir := t.TempDir()
 	data, db := filepath.Join(dir, "data"), filepath.Join(dir, "my app.db")

@@ -49,12 +49,10 @@ func Orphans(ctx context.Context) {
 	}
 }
 
-// scan searches /proc once for zombie children of the given process, and calls reap for those that have
-// lingered. The delay lets code that is waiting for a child collect it first. A zombie is spared for one scan,
-// or for leaderGraceScans scans if it leads a process group.
+// scan looks in /proc for zombie children of the given process. It reaps only those that earlier scans have
+// also seen, so that code waiting for a child can collect it first.
 //
-// The result counts, by PID, how many scans have seen each remaining zombie. The caller passes it to the next
-// call.
+// The caller must pass the result to the next call. It counts, by PID, the scans that have seen each zombie.
 func scan(parent int, before map[int]int, reap func(pid int)) map[int]int {
 	now := map[int]int{}
 	paths, _ := filepath.Glob("/proc/[0-9]*/stat")

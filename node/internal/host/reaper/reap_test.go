@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Zombies are reaped only after a delay, in case other code is waiting for them. An ordinary zombie survives
-// one scan of /proc. A process group leader may be the node's own child, so it survives leaderGraceScans scans.
+// Zombies are reaped only after a delay, in case other code is waiting for them. The delay is longer for a
+// process group leader.
 func TestLook(t *testing.T) {
 	for _, leads := range []bool{false, true} {
 		cmd := exec.Command("true")

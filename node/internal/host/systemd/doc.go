@@ -9,8 +9,9 @@
 // Invariants:
 //   - The package keeps no state. Each call inspects the host and does what is missing, so an interrupted setup
 //     continues when it is run again.
-//   - [Apply] stops the node before it changes a file, unless the file is marked NoRestart, and starts the node
-//     afterwards. A running node therefore uses the current files, and needs a restart only if one changes. A
-//     caller that writes a [File] without Apply must make the node reread it.
+//   - A running node never has outdated settings, because [Apply] stops it before changing them and starts it
+//     afterward. A caller that writes a [File] without Apply must make the node reread it.
+//   - Apply restarts the node only if a file changes. Files marked NoRestart do not count, because a running
+//     node does not need them.
 //   - Files and settings that the caller does not name are left unchanged.
 package systemd

@@ -30,9 +30,13 @@ var shellVariables = []string{"PATH", "HOME", "PWD", "USER"}
 // ParseDotenv parses a .env file and returns its variables as NAME=VALUE, without quoting.
 //
 // It accepts "export", single and double quotes (also across lines), comments, any line ending, a byte order
-// mark and UTF-16. Outside single quotes, $NAME and ${NAME} expand to variables from earlier lines. An unset
-// $NAME stays as it is, because generated secrets often contain dollar signs. An unset ${NAME}, $PATH, $HOME,
-// $PWD or $USER is an error.
+// mark and UTF-16.
+//
+// Outside single quotes, $NAME and ${NAME} expand to variables from earlier lines. If no earlier line sets the
+// variable:
+//   - ${NAME} is an error.
+//   - $PATH, $HOME, $PWD and $USER are errors.
+//   - Any other $NAME stays as it is, because generated secrets often contain dollar signs.
 //
 // A syntax error gives the line number but never quotes the line, because any part of a malformed line may be a
 // secret. The common dotenv libraries quote the line, which is why none is used here.

@@ -57,8 +57,8 @@ func TestDotenvErrors(t *testing.T) {
 	}
 }
 
-// Rewriting an environment file preserves its comments and the values that systemd reads from it. "export"
-// lines become plain assignments, unless the variable already has one.
+// Rewriting an environment file preserves its comments and values. "export B=..." becomes "B=...", but "export
+// A=2" is dropped because the file already sets A.
 func TestEnvironment(t *testing.T) {
 	env := ReadEnvironment("# keys\nA=1 # not a comment\nexport B='x y'\r\nexport A=2\n\nC='c'\nCOMMAND=run")
 	env.Set("COMMAND=join", "C=c", "D=$x")

@@ -141,8 +141,8 @@ type File struct {
 	Text  string
 	Mode  os.FileMode
 	Owner User // the zero value means root
-	// NoRestart makes [Apply] write the file without stopping the node. It is for a file that a running node
-	// does not need, such as the token for joining the cluster.
+	// NoRestart means that changing this file does not require restarting the node. An example is the token for
+	// joining the cluster.
 	NoRestart bool
 }
 
@@ -178,8 +178,8 @@ func (f File) Write() (err error) {
 	return nil
 }
 
-// Apply writes the files that differ, then enables and starts the service. It returns the paths of the
-// changed files that require a restart. If there are any, it stops a running service before writing.
+// Apply brings the given files up to date on disk, then enables and starts the service. If a change requires a
+// restart, it stops the service first. It returns the paths of such changes.
 func Apply(files []File) (changed []string, err error) {
 	var write []File
 	for _, f := range files {

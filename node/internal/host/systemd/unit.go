@@ -55,8 +55,8 @@ func Sandbox(needs Needs) string {
 	if writes != "" {
 		text += "ReadWritePaths=" + writes + "\n"
 	}
-	// The application runs inside the node's sandbox. It may use a JIT compiler, which needs memory that is
-	// both writable and executable.
+	// Allow writable, executable memory, because the user's application runs in this service and may have a JIT
+	// compiler.
 	if needs.Program {
 		text += "MemoryDenyWriteExecute=no\n"
 	}
@@ -66,8 +66,8 @@ func Sandbox(needs Needs) string {
 	return text
 }
 
-// extraKey starts a line of the systemd drop-in that records a writable directory named by the operator.
-// systemd ignores keys that start with "X-".
+// extraKey stores the operator's extra writable directories in a systemd drop-in, so that [ExtraOf] can read
+// them back. systemd ignores keys that start with "X-".
 const extraKey = "X-Writable="
 
 // ExtraOf returns the additional writable directories that the operator named. It reads them from the text of a

@@ -15,13 +15,11 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose carries out an operator's choice of a node, given by name or ID. When a database is added to the
-// cluster, several hosts may already have a file for it. Choose selects that node's file for every database
-// that awaits such a decision. The primary then switches over to the node. Choose returns once the files have
-// become the cluster's databases.
+// Choose makes the given node's files the initial content of all new databases that are still undecided. The
+// operator names the node by name or ID. Choose waits until the node has become primary and replicates those
+// files.
 //
-// It does nothing and returns nil if no decision is pending, or if the node is unknown, is down or cannot
-// become primary.
+// It does nothing if the node is unknown, is down or cannot become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)
@@ -30,12 +28,11 @@ func (f *Files) Choose(ctx context.Context, node string) error {
 		return nil
 	case m.ID == f.Cluster.Self():
 		return f.chooseOwn(ctx)
-	// The node that the operator chose is down. Return no error, because the caller next attempts a switchover
-	// to that node and reports the failure then.
+	// The node is down. Leave the error to the switchover that the caller attempts next.
 	case !f.Cluster.Alive(m.ID):
 		return nil
-	// The RPC below tells a node that the operator wants its files to be used for new databases. Skip it if no
-	// database awaits that decision. A witness stores no databases and cannot tell, so it always sends the RPC.
+	// Skip the RPC if no new database is waiting for a choice of file. A witness cannot tell, so it always
+	// sends the RPC.
 	case !f.Config.Witness && !slices.ContainsFunc(f.Databases.All(), comparing):
 		return nil
 	}
@@ -49,9 +46,10 @@ func comparing(d *database.Database) bool {
 	return c != nil || err != nil
 }
 
-// chooseOwn selects this node's file as the initial content of each new database whose content is still
-// undecided, and waits until the decisions are made. It skips a database for which several hosts have files but
-// this node has none.
+// chooseOwn selects this node's file for each new database that is still undecided, and waits for the
+// decisions.
+//
+// It skips a database if this node has no data for it and several other hosts do.
 func (f *Files) chooseOwn(ctx context.Context) error {
 	var chosen []*database.Database
 	for _, d := range f.Databases.All() {
@@ -74,8 +72,8 @@ func (f *Files) chooseOwn(ctx context.Context) error {
 	return nil
 }
 
-// Prefer selects this host's file as the initial content of a new database, until done is called. The choice
-// lasts only as long as the operator's command runs, so a command that failed has no effect later.
+// Prefer makes a new database start from this host's file rather than another host's. The preference lasts only
+// until done is called, so that a failed operation has no later effect.
 func (f *Files) Prefer(name string) (done func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

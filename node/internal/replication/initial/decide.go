@@ -20,9 +20,8 @@ type host struct {
 	report
 }
 
-// Holder identifies the host whose SQLite file will be the initial content of a new database, if that is not
-// this host. Only a primary can start replicating a file, so that host must become primary. The zero value
-// means that there is no such host.
+// Holder identifies another host whose SQLite file is to become a new database. The holder must become primary
+// to start replicating it. The zero value means none.
 type Holder struct {
 	ID string
 	// Chosen is set if the operator selected this host's file as the initial content of the database.
@@ -33,16 +32,14 @@ type Holder struct {
 // a file for it. The zero value means that the primary uses its own file.
 type verdict struct {
 	source Holder
-	// wait explains why the new database's initial file cannot be selected yet, and what the operator can do.
-	// It is empty if nothing blocks the selection.
+	// A message for the operator on why the decision is postponed, or "" if it is not.
 	wait string
-	// conflict is set if the hosts have different files for the new database, so the operator must choose one.
+	// The conflict flag means that the existing files differ between hosts, so the operator must choose one.
 	conflict bool
 }
 
-// decide selects the host whose file becomes the initial content of a new database. The second argument is the
-// stored state of an unfinished comparison of the hosts' files, or nil if there is none. During such a
-// comparison, the decision waits until all hosts have joined and responded, or the operator chooses a host.
+// decide selects the host whose file becomes the initial content of a new database. A non-nil second argument
+// makes it wait for absent hosts, unless the operator has chosen one.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -52,8 +49,8 @@ func decide(hosts []host, pending *dbfile.Comparison) verdict {
 		return verdict{source: Holder{ID: holders[i].id, Chosen: true}}
 	}
 	own := slices.ContainsFunc(holders, func(h host) bool { return h.self })
-	// If the operator has chosen any host, stop waiting for hosts that are absent. The chosen host may have no
-	// data for this database, in which case another host's file is used.
+	// Once the operator names a host to start from, stop waiting for absent hosts, even if the named host has
+	// no data.
 	chosen := slices.ContainsFunc(hosts, func(h host) bool { return h.Chosen })
 	var files []host
 	for _, h := range holders {
@@ -81,9 +78,8 @@ func withRows(hosts []host) []host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
 }
 
-// incomplete explains why it is too early to choose a new database's initial content: a host that may have a
-// file for it has not joined or responded. It returns "" if no host is missing. It also returns "" if the
-// second argument is nil, which means that there is no need to wait for all hosts.
+// The incomplete function describes which hosts have yet to join or respond. It returns "" if there are none,
+// or if pending is nil.
 func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	if pending == nil {
 		return ""

@@ -45,8 +45,7 @@ func TestDecide(t *testing.T) {
 		{files: "--", recorded: bootstrap, wait: "2 of 3 hosts have joined"},
 		{files: "aa?", recorded: bootstrap, wait: "node n3: it does not respond"},
 		{files: "a-?", recorded: several, wait: "node n3: it does not respond"},
-		// Only the first host is known to have a database file, and the third host does not respond. Nothing
-		// suggests that several hosts have files, so the primary does not wait for the third.
+		// With only one known file, the primary does not wait for an unreachable host to report.
 		{files: "a-?"},
 		{files: "a-b", wait: "n3 has 12288 bytes, modified 2026-03-03 12:00:00 UTC (lsnode switchover --to n3); " +
 			"n1 has 4096 bytes, modified 2026-03-01 12:00:00 UTC (lsnode switchover --to n1)"},
@@ -68,8 +67,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A failover can interrupt the hosts while they compare their files for a new database. The new primary must
-// resume the comparison, even if only another host has a record of it.
+// A new primary must resume an interrupted comparison of the hosts' files, even if only another host knows
+// about it.
 func TestMergeUsesOtherRecords(t *testing.T) {
 	hosts := hostsOf("a-?")
 	hosts[1].Pending = &dbfile.Comparison{Bootstrap: true, Hosts: 3}

@@ -8,14 +8,13 @@
 //	several, different  no file is adopted until the operator chooses with "lsnode switchover --to NODE"
 //
 // Invariants:
-//   - A file that is compared is write-locked and unchanged until the decision. The lock ends with the process;
-//     the file is read again after a restart.
-//   - During bootstrap, and once several files were seen, the primary waits until every host responds or the
-//     operator chooses. The hosts record this state durably, so that a restart or failover cannot leave an
-//     absent host's file out of the comparison. In all other cases, a host that is down does not delay a new
-//     database.
-//   - The operator chooses a file by requesting a switchover to its host, or by registering the file. A
-//     failover or a handover at shutdown is not a choice.
+//   - A file that is compared is write-locked and unchanged until the decision. If the node restarts meanwhile,
+//     it locks and reads the file again.
+//   - A host that is down delays a new database in only two cases: the cluster is being created, or several
+//     hosts are known to have files. The primary then waits until every host responds or the operator chooses.
+//   - The hosts record such a wait on disk, so that a restart or failover cannot cut it short.
+//   - The operator chooses a file by requesting a switchover to its host, or by running "lsnode register" for
+//     that file. A failover or a handover at shutdown is not a choice.
 //   - A differing file that was not chosen is renamed, never deleted.
 package initial
 
@@ -51,13 +50,12 @@ type Files struct {
 	*role.Roles
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	// reading holds the names of the databases whose local file is being inspected for the primary. It prevents
-	// two inspections of one file at a time.
+	// The names of the databases whose files this node is examining to answer the primary. This prevents
+	// examining one file twice concurrently.
 	reading sync.Map
 
 	mu sync.Mutex
-	// chosen records the databases for which an operator has picked this host's file as the initial content.
-	// Each value is the number of such commands that are still running. Guarded by mu.
+	// The number of active [Files.Prefer] calls, by database. Guarded by mu.
 	chosen map[string]int
 }
 
@@ -75,9 +73,10 @@ func (f *Files) Close() {
 	}
 }
 
-// Expect makes each locally configured database wait until the given number of hosts have joined, so that their
-// existing files can be compared before one is replicated. It does nothing for a single host. A node calls it
-// just before it bootstraps a cluster.
+// Expect postpones replication of the configured databases until the given number of hosts have joined. Any of
+// those hosts may bring an existing file that must be considered.
+//
+// A node calls it just before it bootstraps a cluster. It does nothing for a single host.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -89,12 +88,11 @@ func (f *Files) Expect(hosts int) error {
 	return nil
 }
 
-// Compare makes one attempt to decide which host's file becomes the initial content of a new database. The
-// primary calls it while it has no transaction log for that database.
-//
-// If another host's file is selected, Compare returns that host, which must then become primary. If it returns
-// the zero value, this node can go ahead and open the database. It returns an error if the decision must wait,
-// for example because the files differ.
+// Compare makes one attempt to decide which host's file a new database starts from. The primary calls it while
+// it has no transaction log for that database. The result is one of:
+//   - the zero Holder: this node can open the database.
+//   - another host: that host's file is to be used, so it must become primary.
+//   - an error: the decision must wait, for example because the files differ.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
 	own, err := d.Comparison()
 	if err != nil {
@@ -117,15 +115,13 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// While the hosts have not settled whose file to use for this database, the Blocking field can make the
-	// primary report itself as not writable. That is appropriate only during bootstrap or if the cluster has no
-	// database yet. A database that is added later must not take the others out of service.
+	// An undecided database holds up the whole primary only in a new or empty cluster. A database that is added
+	// later must not take the others out of service.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// Another host's file was selected. That host must become primary and compare the files again, so the
-		// database is not available yet. Do not notify the other hosts, because they would remove the
-		// explanation for the delay from their status.
+		// Another host's file was selected, so that host must first become primary. Do not announce this
+		// outcome yet, or the other hosts' status would stop explaining the wait.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -135,9 +131,8 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	return Holder{}, errors.Join(o.err(), record(d, o))
 }
 
-// adoptedElsewhere handles a database that an earlier primary started replicating and that this node has not
-// received. Some hosts may still be waiting to learn whose file to use for it. In that case, the file that the
-// earlier primary replicated wins.
+// adoptedElsewhere handles a database that an earlier primary started replicating, but that this node has not
+// received. It settles any unfinished choice between the hosts' files in favor of the replicated one.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -149,9 +144,8 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// This node will fetch the database from another host, so its own file must be moved out of the way.
-	// Pretend that the file's checksum matches no version of the database, which makes ResolveComparison rename
-	// the file.
+	// This node will download the database, so its own file is in the way. A checksum lookup that always fails
+	// makes ResolveComparison rename that file.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
@@ -218,9 +212,8 @@ func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 
 var errUnreachable = errors.New("it does not respond")
 
-// call sends an RPC to a member, and fails if the member is not alive. If the member runs an earlier version
-// without that method, call returns nil and leaves the response empty. Such a member therefore appears to have
-// no existing file for a new database.
+// call sends an RPC to a member, and fails if the member is down. A member that is too old to know the method
+// counts as having sent an empty response.
 func (f *Files) call(ctx context.Context, id, method string, in, out any) error {
 	if !f.Cluster.Alive(id) {
 		return errUnreachable
@@ -239,9 +232,8 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge works out whether the hosts must compare their files to choose a new database's initial content. That
-// is necessary if several hosts have a file with rows, or if any host has a record of an unfinished comparison.
-// The result combines those records. It is nil if no comparison is needed.
+// merge combines the hosts' reports into the state of the comparison of their database files. It returns nil if
+// none is needed: at most one host has data, and no earlier comparison is unfinished.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several
@@ -256,8 +248,8 @@ func merge(hosts []host) *dbfile.Comparison {
 		return nil
 	}
 	if len(hosts) >= c.Hosts {
-		// All expected hosts have joined, so drop the minimum number of hosts. Otherwise, removing a host later
-		// would make the primary wait again.
+		// All expected hosts have joined. Forget the expected count, so that removing a host later does not
+		// make the primary wait again.
 		c.Hosts = 0
 	}
 	return &c

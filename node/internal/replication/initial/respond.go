@@ -24,7 +24,7 @@ const (
 type request struct {
 	Database string `json:"database"`
 	// Freeze asks the host to write-lock its database file and report the file's size, modification time and
-	// checksum. It has no effect on a file without rows.
+	// checksum. The host ignores it if the file has no rows to compare.
 	Freeze bool `json:"freeze,omitempty"`
 }
 
@@ -47,19 +47,17 @@ type report struct {
 // of a new database. The primary sends it to the other hosts, which store it and show it in their status.
 type outcome struct {
 	Database string `json:"database"`
-	// Pending describes the ongoing comparison of the files that the hosts have for the new database. Each host
-	// stores it, so that the comparison survives a restart or failover. It is nil if there is nothing left to
-	// compare.
+	// Pending is the progress of choosing among the hosts' existing files, or nil if nothing is left to
+	// compare. Each host stores it, so that it survives a restart or failover.
 	Pending *dbfile.Comparison `json:"pending,omitempty"`
-	// Wait explains why the new database's initial file cannot be selected yet. It is empty if nothing blocks
-	// the selection.
+	// A message for the operator on why no host's file has been chosen yet, or "".
 	Wait     string `json:"wait,omitempty"`
 	Conflict bool   `json:"conflict,omitempty"`
 	Blocking bool   `json:"blocking,omitempty"`
 }
 
-// Handle registers the RPC methods. It must be called before [quorum.Responder.Handle]. Otherwise a peer could
-// find that this node serves the quorum methods but not these, and mistake it for an earlier version.
+// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle], after which peers take
+// a missing method as a sign of an old lsnode version.
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
@@ -113,9 +111,8 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	return own, ctx.Err()
 }
 
-// accept runs on a follower, and stores the primary's progress in deciding which host's file to use for a new
-// database. It also shows that progress in the database's status. Once the database is registered with the
-// cluster, replication sets the status, so accept leaves it alone.
+// accept stores, on a follower, the primary's progress in choosing a new database's initial file. It also shows
+// that progress in the status, unless the database is already replicated.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

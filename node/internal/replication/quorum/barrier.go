@@ -14,15 +14,14 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Barrier tracks, for one term, which positions each voter has on disk, and lets callers wait until a position
-// is durable on a quorum. It is safe for concurrent use.
+// Barrier lets a primary wait until a commit is on disk on a quorum of the voters. It lasts for one epoch and
+// is safe for concurrent use.
 //
-// Requests are batched across databases. At most one request per voter is in flight. Positions that callers
-// need in the meantime go into the next request. A request also asks the voter to keep sending acknowledgements
-// as its log grows. Commits that follow soon after then need no request of their own.
+// At most one request per voter is in flight, and it covers all databases. The voter can also acknowledge later
+// commits on the same request, which saves round trips.
 //
-// Normally the Barrier asks only as many voters as a quorum needs, because extra fsyncs cost time. If a caller
-// waits longer than lateAfter, the other voters are asked too.
+// To save fsyncs, the Barrier normally asks only as many voters as a quorum needs. After a wait of lateAfter,
+// it asks the others too.
 type Barrier struct {
 	epoch walstream.Epoch
 	self  string
@@ -30,14 +29,13 @@ type Barrier struct {
 	// which this primary was elected. A later leader may then have changed the list, so it must not be used.
 	voters  func() ([]string, bool)
 	request RequestFunc
-	// DataVoters filters a list of voters down to those that store databases. The barrier does not count on the
-	// others to acknowledge commits.
+	// DataVoters selects the voters that store databases, and so can acknowledge commits.
 	DataVoters func(voters []string) []string
 	// Replicated reports whether a database is currently registered for replication. Once a database is
 	// unregistered, the barrier stops asking voters to acknowledge its commits.
 	Replicated func(db string) bool
-	// Await blocks until a voter can accept another request to make commits durable. Commits that callers start
-	// waiting for in the meantime all go into that one request. If Await is nil, every voter is always ready.
+	// Await, if set, blocks until a voter is ready for another request. That request then covers all commits
+	// that accumulated during the wait.
 	Await func(ctx context.Context, voter string) error
 	// CheckReachable lets a wait for a quorum fail early. It returns an error if too few voters can be expected
 	// to acknowledge the commit. Its arguments are the voters that already have the commit, and all voters. It
@@ -48,7 +46,7 @@ type Barrier struct {
 	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
 	// Guarded by mu.
 	wanted map[string]walstream.Position
-	// wants counts how often callers have asked to make a newer position durable. It measures the demand for
+	// A counter that increases whenever an entry in the wanted map advances. It measures the demand for
 	// acknowledgements. Guarded by mu.
 	wants uint64
 	// required lists the nodes whose acknowledgement is mandatory, even if a quorum already has a commit. Each
@@ -59,9 +57,8 @@ type Barrier struct {
 	// highest position that Wait has confirmed, by database; guarded by mu
 	acked    map[string]walstream.Position
 	inFlight map[string]bool // nodes with a running requestLoop; guarded by mu
-	// late records when each voter was last slow to acknowledge a commit, so that a quorum formed late and
-	// without it. When the primary picks voters to ask for acknowledgements, it avoids those that were slow
-	// most recently. Guarded by mu.
+	// When each voter was last too slow to acknowledge a commit. Recently slow voters are the last to be asked.
+	// Guarded by mu.
 	late map[string]time.Time
 	// Until askAllUntil, the barrier requests acknowledgements from all voters that store databases, instead of
 	// just enough for a quorum. Guarded by mu.
@@ -73,18 +70,18 @@ type Barrier struct {
 	calls       sync.WaitGroup
 }
 
-// RequestFunc asks a voter to make the given positions durable. It passes each response to the callback, and
-// returns after the last one.
+// RequestFunc asks a voter to make the given positions durable, and passes each response to the callback. It
+// returns after the last response.
 //
-// The voter first responds when it has all the positions on disk. For a short time afterwards, it may also
-// acknowledge newer commits as they arrive. The fourth argument is the maximum number of these extra responses.
+// The first response confirms those positions. To save round trips, up to "more" further responses may confirm
+// newer commits.
 //
-// A voter rejects the request if it has already promised to support a candidate in a higher epoch.
+// A voter rejects the request if it has promised to support a candidate in a higher epoch.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
-// HostRequester returns a [RequestFunc] that sends its requests by RPC, on behalf of the primary of the given
-// epoch. It works for voters that are hosts, but not for the archive when that acts as a voter.
+// HostRequester returns a [RequestFunc] that asks another node by RPC to make commits durable. The epoch is
+// that of the calling primary.
 func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
 		onDurable func(map[string]walstream.Position)) error {
@@ -108,11 +105,11 @@ func NewBarrier(epoch walstream.Epoch, self string, voters func() ([]string, boo
 	}
 }
 
-// MarkDurable records how far a node has flushed each database's log to disk, and reports whether that is
-// progress.
+// MarkDurable records how far a node has flushed each database's log, and reports whether any position
+// advanced.
 //
-// Only positions in the current epoch count. A commit from an earlier epoch is not safe just because a quorum
-// has it: a failover could still discard it.
+// Positions from earlier epochs are ignored. As in Raft, an election can discard such a commit even after a
+// quorum has stored it.
 func (b *Barrier) MarkDurable(node string, positions map[string]walstream.Position) (grown bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -249,8 +246,7 @@ func (b *Barrier) Expect(term context.Context, nodes []string) (release func()) 
 				delete(b.required, id)
 			}
 		}
-		// These nodes' acknowledgements may no longer be required. Wake the callers that are waiting for a
-		// commit, because some may now be able to return.
+		// Wake the callers of Wait, because some may have been waiting only for the nodes just released.
 		b.notifyLocked()
 	})
 }
@@ -279,10 +275,9 @@ const (
 )
 
 // chosenLocked returns the voters to ask for acknowledgements. Normally it picks just enough other hosts for a
-// quorum, and prefers those that have not been slow recently.
+// quorum, preferring fast ones.
 //
-// For a short time after a voter was slow or lagging, it returns all voters that store data. It does the same
-// if there is no other host to pick. The result can then include the archive, if the archive votes.
+// It falls back to all voters that store data if one has recently been slow, or if there is no other host.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -296,17 +291,16 @@ func (b *Barrier) chosenLocked(voters []string) []string {
 	return others[:min(len(others), len(voters)/2)]
 }
 
-// askAllLocked makes the primary ask all voters that store databases to acknowledge commits, instead of just
-// enough for a quorum. This lasts for at least the given duration.
+// askAllLocked widens requests for acknowledgements to all voters that store data, for at least the given
+// duration. It is used when a voter is slow or behind.
 func (b *Barrier) askAllLocked(within time.Duration) {
 	if until := time.Now().Add(within); until.After(b.askAllUntil) {
 		b.askAllUntil = until
 	}
 }
 
-// requestLocked starts a goroutine that requests acknowledgements from each given node. It skips this node,
-// nodes that already have such a goroutine, and nodes that have acknowledged all requested positions. It does
-// nothing after Close.
+// requestLocked starts asking the given nodes, in the background, to confirm the commits that callers need on
+// disk. It runs at most one goroutine per node, and does nothing after Close.
 func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
@@ -332,9 +326,8 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to ask a node for acknowledgements again. There are two reasons to do so, one
-// for each bool argument. The first is that the node has not acknowledged all requested commits. The second is
-// that callers asked about newer commits during the previous request, so more are likely to follow.
+// neededLocked reports whether to send a node another request for acknowledgements. Even a node that is up to
+// date may get one if there was recent demand, because more commits are likely to follow.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -343,9 +336,8 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop keeps asking a node to acknowledge commits for as long as callers need that. Each request also
-// lets the node acknowledge a number of future commits as they arrive, which saves round trips. That number
-// adapts to the demand during the previous request.
+// requestLoop keeps asking a node to acknowledge commits for as long as callers need that. To save round trips,
+// each request also covers future commits. The busier the primary, the more it covers.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -378,8 +370,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 		case err == nil:
 			wait = backoff.MinDelay
 			b.MarkDurable(id, missing)
-		// The request failed, but the voter acknowledged new commits for some databases. Retry immediately,
-		// because a backoff would delay the next commits of those healthy databases.
+		// The request made progress for some databases before it failed. Retry immediately, so that one failing
+		// database does not delay the others.
 		case grown.Load():
 			wait = backoff.MinDelay
 		case call.Err() == nil:
@@ -394,24 +386,23 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	}
 }
 
-// maxArchiveBackoff caps the retry delay for requests to the archive when it acts as a voter. One request
-// covers all databases, so a database that keeps failing would otherwise impose a long delay on the others.
+// maxArchiveBackoff caps the retry delay when the archive fails to store commits for a quorum. All databases
+// share the delay, so one failing database must not make it long.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits the extra responses to one request for acknowledgements. After a voter has
-// acknowledged the requested commits, it can acknowledge newer ones without being asked again. That saves round
-// trips, but is wasted if no caller waits for those commits.
+// maxStreamedAcks limits how many future commits a voter acknowledges in response to one request. The limit
+// bounds the wasted work once nobody is waiting for acknowledgements.
 const maxStreamedAcks = 64
 
-// requestTimeout limits one request to a voter. After the timeout, a lagging voter gets a new request with
-// the latest positions that callers need.
+// requestTimeout limits how long a voter may take to acknowledge commits before the request is replaced with a
+// fresh one.
 const requestTimeout = 2 * time.Second
 
-// Holds reports whether a node is known to have on disk every commit that [Barrier.Wait] has reported as
-// durable. It ignores databases that are no longer replicated.
+// The Holds method reports whether a node is known to have every commit that [Barrier.Wait] has confirmed. It
+// ignores databases that are no longer replicated.
 //
-// If the node seems to be behind, Holds asks it for acknowledgements in the background, so that a later call
-// can succeed. Canceling the context stops those requests.
+// A false result triggers a background query of the node, so a later call may return true. Canceling the
+// context stops that query.
 func (b *Barrier) Holds(term context.Context, node string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -437,15 +428,13 @@ func (b *Barrier) DurablePosition(node, db string) walstream.Position {
 type Majority struct {
 	TXIDs  map[string]walstream.TXID
 	voters []string
-	// changed is used to detect that this cached result is stale. It is a copy of Barrier.changed, a channel
-	// that is replaced whenever a node acknowledges new commits. If the two channels differ, the TXIDs must be
-	// recomputed.
+	// The value of Barrier.changed when this Majority was computed. If the two differ, this Majority may be
+	// stale.
 	changed chan struct{}
 }
 
-// Majority returns the TXIDs that are known to be durable on a quorum. Because there may be thousands of
-// databases, the result is cached. The same pointer is normally returned until a position or the set of voters
-// changes.
+// Majority returns, for each database, the highest TXID known to be durable on a quorum. The result is cached,
+// because there may be thousands of databases.
 func (b *Barrier) Majority() *Majority {
 	voters, ok := b.voters()
 	if !ok || len(voters) == 0 {

@@ -8,11 +8,11 @@
 //   - Heartbeat: every 200 ms, the primary checks whether its followers keep up.
 //   - Sync: the primary waits until a voter has a commit on disk.
 //   - Switchover: the sender waits until the next primary has all commits on disk.
-//   - Recovery and registration: the sender learns which logs and database files a node has.
+//   - Inventory: the sender learns which logs and files a node has, before it restores or adds a database.
 //
 // During an election, a node promises the candidate to stop acknowledging commits from earlier epochs. A
-// Responder therefore works in a fixed order. It waits for the requested positions, flushes its log, and only
-// then checks that no such promise forbids the response. Candidates do not use this package; they obtain the
+// Responder checks for such a promise last, after waiting for the requested positions and flushing its log. An
+// earlier check could miss a promise made in the meantime. Candidates do not use this package; they obtain the
 // promise through package cluster.
 //
 // Earlier lsnode releases use four separate RPCs instead; released.go translates in both directions.
