@@ -35,8 +35,8 @@ func (db *DB) Checkpoint(limit uint32) (ran bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// Have the checkpoint record the file's new change time and size, so that its writes are not later mistaken
-	// for another process's.
+	// Track the checkpoint's own writes to the database file, so that they are not mistaken for another
+	// process's.
 	f.Stamp = &db.ckpt.stamp
 	copy := sqlitefile.Checkpoint
 	if db.ckpt.held.Load() {
@@ -79,9 +79,10 @@ func (db *DB) AllowCheckpoints() error {
 	return sqlitefile.Unlock(db.ckpt.shm, sqlitefile.LockCheckpoint, 1)
 }
 
-// AdmitReaders lets clients without write access to the -shm file read the database. A reader needs a read mark
-// in the wal-index, and such clients cannot set one, so AdmitReaders sets it for them. It does nothing while
-// this DB is checkpointing, because a checkpoint also sets that mark.
+// AdmitReaders lets clients read the database even if they cannot write to its -shm file. It sets a read mark
+// in the wal-index on their behalf.
+//
+// It does nothing during one of this DB's checkpoints, which do the same.
 func (db *DB) AdmitReaders() error {
 	if !db.ckpt.TryLock() {
 		return nil

@@ -22,11 +22,10 @@ type Conn struct {
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
 }
 
-// StandStill makes later snapshots work without a SQLite connection, so that they succeed even if the database
-// file was renamed or unlinked. The DB opens no new SQLite connections afterwards.
+// StandStill stops the DB from opening SQLite connections. Snapshots then read the open files directly, which
+// works even after a rename or unlink.
 //
-// The caller must hold the write lock until the DB is closed. That lock replaces the read transaction that
-// normally keeps a snapshot's pages from changing.
+// To keep those files from changing, the caller must hold the write lock until it closes the DB.
 func (db *DB) StandStill() { db.noConnect.Store(true) }
 
 // errNoConnect is returned for statements on a Conn created after [DB.StandStill].

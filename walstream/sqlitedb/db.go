@@ -52,10 +52,11 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
-	// mixed is set permanently once [DB.Mixed] has reported true.
+	// mixed is set permanently once another file has replaced the database, because clients may then combine
+	// the new file with the old WAL.
 	mixed atomic.Bool
-	// walGone is set permanently once Mixed finds that the WAL has left its path before any other database file
-	// appeared. No client can combine that WAL with a later file.
+	// walGone is set permanently once both the database file and its WAL are seen to be gone. No client can
+	// then combine that WAL with a new database file.
 	walGone   atomic.Bool
 	noConnect atomic.Bool // set by StandStill: open no more SQLite connections
 
@@ -171,8 +172,8 @@ func (db *DB) Close() error {
 	}
 	clear(db.mu.conns)
 	if len(errs) > 0 {
-		// Closing the descriptors would drop the locks of a connection that failed to close. Leak them rather than
-		// let the WAL be reset under that connection.
+		// A connection failed to close, so leak the open files. Closing them would drop the POSIX locks that
+		// protect that connection.
 		return errors.Join(errs...)
 	}
 	if db.index != nil {

@@ -120,9 +120,8 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// RemoveStaleWAL waits briefly before it deletes the WAL if the database file has been replaced by an empty
-// file. An application that creates a new database there is about to delete the leftover WAL itself. Its SQLite
-// fails with an I/O error if the WAL vanishes at that moment.
+// An application that creates a new database deletes any leftover WAL itself, and fails if we delete it at the
+// same moment. RemoveStaleWAL must therefore wait briefly if the database file is empty.
 func TestStaleWALBesideEmptyFile(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -145,9 +144,8 @@ func TestStaleWALBesideEmptyFile(t *testing.T) {
 	}
 }
 
-// A connection's first BeginRead returns ErrMoved if the WAL was deleted after the connection was opened.
-// SQLite opens the WAL only on the first read. The connection would therefore use a new WAL, while the
-// sqlitedb.DB that created the connection still has the deleted one open.
+// If the WAL is deleted before a connection's first read, that read must fail with ErrMoved. Otherwise SQLite
+// would create a new WAL, while lsnode keeps using the deleted one.
 func TestMovedBeforeTheFirstRead(t *testing.T) {
 	path := newDatabase(t)
 	db := open(t, path)
@@ -258,8 +256,8 @@ func TestHoldCheckpoints(t *testing.T) {
 	}
 }
 
-// A DB that reuses the descriptors of a closed one looks for its -wal and -shm files at its own path, whatever
-// names the descriptors were opened with.
+// With Options.Shared, a reopened DB reuses the previous file descriptors. It must still find its -wal and -shm
+// files if the database was renamed in between.
 func TestReusedDescriptorsAreCheckedByPath(t *testing.T) {
 	for _, renamed := range []bool{false, true} {
 		path := newDatabase(t)

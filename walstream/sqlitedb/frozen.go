@@ -12,9 +12,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Frozen holds the write lock of a database in any journal mode. Taking the lock does not change the file.
-// Readers are not affected. Writers get SQLITE_BUSY until Close or, in WAL mode, until [Frozen.SetMark]. A
-// Frozen is not safe for concurrent use.
+// Frozen holds the write lock of a database in any journal mode, without changing the file. Writers get
+// SQLITE_BUSY meanwhile; readers are not affected. It is not safe for concurrent use.
+//
+// Close releases the lock. In WAL mode, [Frozen.SetMark] releases it too.
 type Frozen struct {
 	db   *DB
 	lock *WriteLock // nil in rollback-journal mode, where db.main holds SQLite's RESERVED lock
@@ -124,9 +125,8 @@ func (f *Frozen) Stale() bool {
 	return replaced
 }
 
-// EachPage calls visit for every page and returns the page count. In WAL mode it skips the lock-byte page and
-// clears the read-only flag in the copy of page 1. In rollback-journal mode it passes page 1 as it will be
-// after conversion to WAL mode.
+// EachPage calls visit for the pages of the database, and returns the page count. Page 1 is adjusted to look
+// like that of an ordinary WAL database, whatever the journal mode.
 func (f *Frozen) EachPage(ctx context.Context, visit func(no uint32, data []byte)) (count uint32, err error) {
 	if !f.WAL() {
 		return f.eachRollbackPage(ctx, visit)
@@ -161,8 +161,8 @@ func (f *Frozen) eachRollbackPage(ctx context.Context, visit func(no uint32, dat
 	return count, nil
 }
 
-// Mark returns the write version (byte 18 of page 1) that clients see. The value shows whether lsnode has made
-// the database read-only.
+// Mark returns the database's current write version, byte 18 of page 1. A value above 2 makes the database
+// read-only.
 func (f *Frozen) Mark() (byte, error) {
 	if f.WAL() {
 		return sqlitefile.CurrentMark(f.db.Files())
@@ -174,9 +174,9 @@ func (f *Frozen) Mark() (byte, error) {
 	return sqlitefile.Mark(page1), nil
 }
 
-// SetMark durably sets the write version (byte 18 of page 1), which determines whether SQLite treats the
-// database as read-only. In WAL mode, it commits the change to the WAL before it updates the main file. That
-// commit releases the write lock that f holds, so f no longer blocks writers.
+// SetMark durably sets the write version, byte 18 of page 1, which makes the database read-only or writable.
+//
+// In WAL mode this takes a commit, which releases the write lock.
 func (f *Frozen) SetMark(ctx context.Context, mark byte) error {
 	if f.WAL() {
 		if err := f.commitMark(ctx, mark); err != nil {

@@ -61,15 +61,13 @@ func (db *DB) Replaced() (bool, error) {
 	return !same, nil
 }
 
-// Mixed reports whether the database file was replaced while the old WAL may still have been in place. A client
-// that opens the path then combines pages of the new file with pages from the old WAL.
+// Mixed reports whether another file has replaced the database, so that clients may have combined the new file
+// with the old WAL. Once true, it stays true.
 //
-// A missing WAL does not rule this out, because such a client deletes the WAL when it closes. A replaced file
-// therefore counts as mixed unless an earlier call found both the database file and the WAL gone. Once Mixed
-// has reported true, it keeps doing so.
+// A replacement is considered harmless only if an earlier call saw both old files gone.
 func (db *DB) Mixed() bool {
 	if !db.mixed.Load() && !db.walGone.Load() && !db.AtPath() {
-		// Check the WAL first, so that a WAL found missing was already gone when the database file is checked.
+		// The order matters: the WAL must be seen to be gone while no new database file exists yet.
 		walThere, walErr := sameFile(db.walPath(), db.wal)
 		same, err := sameFile(db.path, db.main)
 		switch {
@@ -120,8 +118,8 @@ func (db *DB) RemoveStaleWAL() error {
 	if same, err := sameFile(db.path, db.main); same || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// Let Mixed observe the path before and after the removal. If no new database file has appeared by the end,
-	// the commits in the old WAL remain usable.
+	// Record whether a new database file appears before the WAL is gone. If none does, the commits in the old
+	// WAL can still be trusted.
 	db.Mixed()
 	defer db.Mixed()
 	err := removeOpen(db.shmPath(), db.shm)

@@ -174,8 +174,8 @@ func (l *Lockout) convertMarked(pageSize uint32) error {
 	return err
 }
 
-// RemoveIndex unlinks the -shm file, whose wal-index the lockout made unusable. The next connection rebuilds
-// the index from the WAL; existing connections stay locked out.
+// RemoveIndex deletes the -shm file, so that new connections can use the database again. Existing connections
+// stay locked out.
 func (l *Lockout) RemoveIndex() error { return removeOpen(l.files.shmPath(), l.files.shm) }
 
 // Close releases all locks and closes the files. The caller must first close its own SQLite connections to the

@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// retained holds the descriptors left by closed DBs that were opened with [Options.Shared]. Closing them
-// would drop the POSIX locks of the application's connections, so they are kept for reuse. The variable is
-// global because POSIX locks belong to the whole process.
+// retained holds file descriptors that are kept for reuse instead of being closed. An application in this
+// process may have the same files open, and any close would drop its POSIX locks.
+//
+// The variable is global because those locks belong to the whole process.
 var retained struct {
 	sync.Mutex
 	files map[fileKey][]*os.File
@@ -56,8 +57,8 @@ func (db *DB) closeFile(f *os.File) error {
 	err := sqlitefile.Unlock(f, 0, 0) // length 0 means the whole file
 	st, statErr := f.Stat()
 	if statErr != nil {
-		// Descriptors are stored for reuse under their file's inode number, which is unknown here. Leave f open
-		// anyway, because closing it would drop the application's POSIX locks on the file.
+		// Without an inode number, f cannot be saved for reuse. Leak it, because closing it would drop the
+		// application's POSIX locks.
 		return errors.Join(err, statErr)
 	}
 	retained.Lock()

@@ -29,9 +29,8 @@ func NewPlacing(timeout time.Duration, files ...string) *Placing {
 	return &Placing{files: files, timeout: timeout, last: statFiles(files), began: now, lastChange: now}
 }
 
-// Ended reports whether to stop waiting for another process to finish replacing the database's files. It
-// returns true once the files have stayed unchanged for the duration [PlacedFor]. It also returns true once the
-// timeout passed to [NewPlacing] has expired.
+// Ended reports whether another process seems to have finished writing the database's files, because they have
+// stopped changing. It also returns true after the timeout given to [NewPlacing].
 func (p *Placing) Ended() bool {
 	now := time.Now()
 	if is := statFiles(p.files); is != p.last {
@@ -60,8 +59,8 @@ func statFiles(files []string) (now [2]fileVersion) {
 	return now
 }
 
-// Still checks for recent writes. It returns true if none of the files has changed within the duration
-// [PlacedFor]. Empty and missing files count as unchanged.
+// Still returns true if none of the files was modified recently; [PlacedFor] sets the period. Empty and missing
+// files are ignored.
 func Still(files ...string) bool {
 	for _, path := range files {
 		// An empty or missing file gets a change time of zero, so it never counts as recently written.

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// migrationTables lists the tables that frameworks and schema migration tools fill on an application's
-// first start. Their rows are the same on every host, apart from timestamps and random values.
+// migrationTables lists tables that frameworks and migration tools fill on an application's first start. Their
+// rows do not count as application data.
 var migrationTables = []string{
 	"schema_migrations", "ar_internal_metadata", // Rails
 	"django_migrations", "django_content_type", "auth_permission",

@@ -8,9 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// Rowless reports that a database has no application data if its only rows are bookkeeping. That covers
-// migration tables and the internal rows that even an empty FTS5 or R*Tree index has. It works even if lsnode's
-// SQLite build lacks the index's module.
+// TestRowless checks that bookkeeping rows do not count as application data. Examples are migration records and
+// the internal rows of an empty FTS5 or R*Tree index.
 func TestRowless(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {

@@ -67,14 +67,8 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // RecentSnapshot opens a snapshot of the newest or a very recent commit without blocking writers. It is
 // intended for reading a few pages.
 //
-// It starts a read transaction first, and only then looks up the newest commit in the wal-index. No write lock
-// is needed, because the transaction also preserves the pages of commits made after it began:
-//   - Usually the transaction keeps the WAL from restarting, so no frame is lost.
-//   - If the WAL was fully checkpointed, the transaction blocks checkpoints instead. The WAL can then restart
-//     only while all of its frames are already in the database file, which cannot change.
-//
-// RecentSnapshot also checks whether that commit is already checkpointed. It retries if the wal-index header
-// changes during the check.
+// It starts a read transaction before it picks the commit. That transaction blocks either WAL restarts or
+// checkpoints, so the commit's pages stay available without the write lock.
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
@@ -112,8 +106,8 @@ func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 
 // begin starts the snapshot. The write lock must be held, so that the header cannot change.
 func (s *Snapshot) begin(ctx context.Context) error {
-	// Read the wal-index header before starting the read transaction, so that a torn header is reported as an
-	// error. SQLite would try to repair it, which needs the write lock that the caller holds.
+	// Fail here if the wal-index header is torn. Otherwise the read transaction below would try to repair it,
+	// and would wait for the write lock that our caller holds.
 	h, err := s.db.Header(ctx)
 	if err != nil {
 		return err

@@ -26,12 +26,9 @@ type syncFailure struct {
 
 // Sync makes all commits durable in the database's own files.
 //
-// If an fsync of the WAL has failed in Sync or through [DB.Files], some frames may be missing from the disk.
-// Sync then keeps failing until the first commit after a WAL restart. The WAL restarts only after a checkpoint
-// has copied all of its frames to the database file, so the old frames no longer matter.
-//
-// If an fsync of the database file has failed in Sync, in [DB.SyncMain] or through Files, Sync fails for the
-// life of this DB. The missing data cannot be identified.
+// A failed fsync may have lost data, so the DB remembers it. After a failure on the WAL, Sync fails until the
+// WAL has restarted and has a new commit. After a failure on the database file, Sync fails for the life of the
+// DB.
 func (db *DB) Sync(ctx context.Context) error {
 	db.syncFailure.Lock()
 	defer db.syncFailure.Unlock()
@@ -78,9 +75,8 @@ func (db *DB) checkSyncFailureLocked(ctx context.Context) error {
 	if last.salt == (sqlitefile.Salt{}) {
 		last.salt = h.Salt
 	}
-	// An earlier fsync of the WAL failed, so some of its frames may be missing from the disk. Return an error
-	// until the WAL has restarted (its salt differs) and has a new commit. Only then has the new WAL replaced
-	// those frames in the file.
+	// A failed fsync may have left the WAL incomplete on disk. Keep failing until that WAL is overwritten,
+	// which happens with the first commit after a WAL restart.
 	if h.Salt == last.salt || h.MaxFrame == 0 {
 		return fmt.Errorf("an earlier sync of the WAL failed (%w), and the affected frames are not rewritten; "+
 			"the error clears with the first commit after a full checkpoint (PRAGMA wal_checkpoint(RESTART))", last.err)
@@ -97,8 +93,8 @@ func (db *DB) recordSyncFailureLocked(err error, main bool) {
 	}
 }
 
-// syncRecorder records the failed fsyncs of code that uses [DB.Files], so that later calls of Sync fail too. The
-// kernel reports such a failure only once per descriptor, and that code uses the same descriptors as Sync.
+// syncRecorder remembers a failed fsync, so that later calls to [DB.Sync] fail too. Linux reports such a
+// failure only once per descriptor.
 type syncRecorder struct{ db *DB }
 
 func (r syncRecorder) Record(failed *sqlitefile.SyncError) {

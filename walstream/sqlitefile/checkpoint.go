@@ -38,18 +38,16 @@ func (e *SyncError) Error() string {
 func (e *SyncError) Unwrap() error { return e.Err }
 
 // Checkpoint copies WAL frames up to limit into the database file. Like SQLite's PASSIVE checkpoint, it copies
-// as much as readers allow and never waits for a lock. It returns false if it cannot run because another
-// checkpoint is running or the wal-index header is invalid. [Index.Backfill] reports how far it got. As in
-// SQLite, the database file is synced only if the whole WAL has been copied. An error, such as a full disk,
-// does not change what readers see.
+// as much as readers allow and never waits for a lock. [Index.Backfill] reports how far it got.
 //
-// The caller must open f.Shm separately for checkpoints. Open file description (OFD) locks on the same open
-// file do not conflict, so Checkpoint would overlook a reader that holds its lock through f.Shm.
+// It returns false if another checkpoint is running or the wal-index header is invalid. An error does not
+// change what readers see. As in SQLite, the file is synced only if the whole WAL was copied.
 //
-// SQLite copies one page at a time; Checkpoint batches consecutive pages. The order of locks and syncs is that
-// of walCheckpoint in SQLite's wal.c, except that read lock 0 is acquired before the wal-index header is read.
-// Otherwise the WAL could restart between those two steps, and Checkpoint would apply the old header to the new
-// frames.
+// f.Shm must be a descriptor opened just for checkpoints. Locks taken through one descriptor never conflict, so
+// a reader that shared it would go unnoticed.
+//
+// The order of locks and syncs follows walCheckpoint in SQLite's wal.c, with one exception. Read lock 0 is
+// taken before the wal-index header is read, so that a WAL restart cannot outdate that header.
 func Checkpoint(f Files, limit uint32) (ran bool, err error) {
 	if h, ok := f.Index.Header(); ok && f.Index.Backfill() == h.MaxFrame {
 		return true, nil
@@ -123,15 +121,14 @@ type checkpointer struct {
 // pageFrame pairs a page number with a WAL frame that holds that page.
 type pageFrame struct{ page, frame uint32 }
 
-// safeFrame returns the last WAL frame that can be copied without affecting active readers. If a read mark in
-// the wal-index would limit the checkpoint but no reader holds its lock, safeFrame advances or clears that
-// mark.
+// safeFrame returns the last WAL frame that can be checkpointed without disturbing active readers. It also
+// resets read marks that finished readers have left behind.
 func (c *checkpointer) safeFrame() (uint32, error) {
 	safe := c.header.MaxFrame
 	for i := 1; i < ReadLocks; i++ {
 		mark, used := c.Index.ReadMark(i)
-		// Skip a read mark that does not limit the checkpoint, but never leave mark 1 unset. Clients without
-		// write access to the -shm file cannot set a mark themselves, and need that one to read.
+		// Leave a read mark alone if it does not limit the checkpoint. Mark 1 must be given a value, though,
+		// because clients with read-only access to the -shm file depend on it.
 		if mark >= safe && (used || i > 1) {
 			continue
 		}
@@ -176,8 +173,8 @@ func (c *checkpointer) run() error {
 		}
 		pages = pages[n:]
 	}
-	// Truncate and sync the database file only if the whole WAL was copied. Otherwise a commit made during this
-	// checkpoint may have grown the database beyond the size in c.header.
+	// Truncate and sync only if the whole WAL was copied. If frames remain, the database size in c.header may
+	// be out of date.
 	if c.Index.word(wordMaxFrame) == c.to {
 		if want := int64(c.header.PageCount) * int64(c.PageSize); size > want {
 			if err := c.writeStamped(func() error { return c.Main.Truncate(want) }); err != nil {
@@ -192,9 +189,8 @@ func (c *checkpointer) run() error {
 	return nil
 }
 
-// pagesToCopy returns the pages to checkpoint, in ascending order. It selects the pages whose newest WAL frame
-// is in the range (c.from, c.to], and omits those beyond the end of the database. A page with a frame after
-// c.to can be skipped, because new readers get the page from that frame.
+// pagesToCopy returns the pages to checkpoint, in ascending order. These are the database's pages whose newest
+// WAL frame is in the range (c.from, c.to].
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	// Limit the initial capacity, because a damaged header can claim billions of frames.
 	pages := make([]pageFrame, 0, min(c.header.MaxFrame-c.from, 1<<16))

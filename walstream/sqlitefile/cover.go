@@ -7,12 +7,11 @@ import (
 	"fmt"
 )
 
-// Cover repairs pages that another process has overwritten in the database file, if the WAL still has them. It
-// compares each checkpointed page in the WAL with the file. If they differ, it writes the WAL's copy of the
-// page again, as part of the Writer's open transaction. After the caller commits, the next checkpoint corrects
-// the file. Cover returns the number of pages written.
+// Cover repairs pages that another process has overwritten in the database file, using intact copies from the
+// WAL. It adds those copies to the open transaction and returns their number. The first checkpoint after the
+// commit then corrects the file.
 //
-// The repair must happen before the WAL restarts, because a restart discards the intact copies.
+// Call it before the WAL restarts, which discards the copies.
 func (w *Writer) Cover() (pages int, err error) {
 	count, err := w.PageCount()
 	if err != nil {
@@ -27,7 +26,7 @@ func (w *Writer) Cover() (pages int, err error) {
 		}
 		seen[no] = true
 		if frame > copied {
-			// This frame is not checkpointed yet, so a later checkpoint will write the page to the file anyway.
+			// This page needs no repair, because a later checkpoint will copy it from the WAL.
 			continue
 		}
 		// Compare the frame with the page in the database file.

@@ -101,9 +101,10 @@ func SetMark(page1 []byte, mark byte) {
 	}
 }
 
-// WriteMark sets the write version (byte 18) in page 1 of a database file that is not in use. If w is also
-// an io.ReaderAt, WriteMark updates the page's trailing checksum as [SetMark] does. Otherwise it writes
-// only that byte.
+// WriteMark makes an unused database file read-only or writable, by setting the write version in page 1.
+//
+// SQLite's cksumvfs extension stores a checksum in each page. WriteMark updates that checksum only if w is also
+// an io.ReaderAt.
 func WriteMark(w io.WriterAt, mark byte) error {
 	r, ok := w.(io.ReaderAt)
 	if !ok {

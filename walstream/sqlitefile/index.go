@@ -345,8 +345,8 @@ func blockZero(n int) uint32 {
 	return firstFrames + uint32(n-1)*blockFrames
 }
 
-// pageWord returns the index of the word in wal-index block n that holds the page number of the block's idx-th
-// frame. Frames are counted from 1.
+// pageWord locates a frame's entry in wal-index block n, as an offset in 32-bit words. idx counts the block's
+// frames from 1.
 func pageWord(n int, idx uint32) uint32 {
 	if n == 0 {
 		return (indexHeaderSize/4 + idx - 1) % blockWords

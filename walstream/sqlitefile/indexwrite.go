@@ -41,12 +41,10 @@ func (x *Index) publish(h IndexHeader) (err error) {
 	return nil
 }
 
-// restart updates the wal-index for a WAL that starts over at its first frame. It publishes the new header, and
-// resets the read marks and the count of checkpointed frames.
+// restart updates the wal-index for a WAL that starts over at its first frame.
 //
-// The count is reset before the header is published. A crash between the two steps then only causes the old
-// frames to be checkpointed again. SQLite itself uses the opposite order, in which a crash leaves the old count
-// in place. Readers would then ignore the first frames of the new WAL; see fixBackfill for the repair.
+// It resets the count of checkpointed frames before it publishes the new header. In the opposite order, a crash
+// could leave new frames counted as checkpointed, and readers would ignore them.
 func (x *Index) restart(h IndexHeader) (err error) {
 	defer recoverFault(debug.SetPanicOnFault(true), &err)
 	b, err := x.block(0)

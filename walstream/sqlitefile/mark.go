@@ -42,13 +42,11 @@ func FileMark(f Files) (byte, error) {
 	return Mark(b[:]), nil
 }
 
-// MarkFile sets the write version (byte 18 of page 1) in the database file itself, and syncs the file. The
+// MarkFile sets the write version, byte 18 of page 1, directly in the database file, and syncs the file. The
 // caller holds the checkpoint lock.
 //
-// Open connections do not notice the write, because it bypasses the WAL. The caller must therefore ensure one
-// of the following:
-//   - The WAL has a newer page 1, which connections read instead of the file's.
-//   - The latest commit already has this write version.
+// Open connections are not notified, so the write must not change what they see. Either they read page 1 from
+// the WAL anyway, or they already see the new value.
 func MarkFile(f Files, mark byte) error {
 	page1 := make([]byte, f.PageSize)
 	_, err := f.Main.ReadAt(page1, 0)
@@ -66,12 +64,11 @@ func MarkFile(f Files, mark byte) error {
 	return nil
 }
 
-// Stray reports whether the WAL is left over from another database file, as when a file was copied over a
-// read-only replica. The sign is that the newest page 1 in the WAL has the read-only flag, but page 1 in the
-// database file does not.
+// Stray reports whether the WAL is left over from a replica that was overwritten by another database. The sign
+// is a WAL that says read-only next to a database file that says writable.
 //
-// The flag also differs if it was set recently and is not checkpointed yet. To rule that out, Stray compares
-// the rest of the page. It returns false if the file's page 1 matches any copy of page 1 in the WAL.
+// If the file's page 1 otherwise equals a copy in the WAL, the two files belong together and Stray returns
+// false.
 func Stray(f Files) (bool, error) {
 	h, ok := f.Index.Header()
 	if !ok {
@@ -121,8 +118,8 @@ func currentHeader(f Files) (b [DBHeaderSize]byte, err error) {
 	return b, ErrTornIndex
 }
 
-// headerAt reads the database header as of the wal-index header h. Its boolean result is false if the WAL frame
-// with page 1 is gone or has been reused, normally because the WAL has restarted.
+// headerAt reads the database header as it was at the commit that h describes. It returns false if that version
+// is no longer in the WAL, normally because of a restart.
 func headerAt(f Files, h IndexHeader) (b [DBHeaderSize]byte, same bool, err error) {
 	frame, err := f.Index.Lookup(1, h.MaxFrame)
 	if err != nil {

@@ -50,8 +50,8 @@ func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	if !bytes.Equal(marked, page) {
 		t.Error("without its mark page 1 is another one than before")
 	}
-	// Invalidate the checksum, so that the reserved bytes at the end of the page look like another extension's
-	// data.
+	// Corrupt the checksum at the end of the page. Those bytes could now be any other data, and must be left
+	// alone.
 	page[4090]++
 	marked = bytes.Clone(page)
 	sqlitefile.SetMark(marked, sqlitefile.MarkFenced)

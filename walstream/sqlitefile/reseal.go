@@ -53,10 +53,8 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Fill in the salts and checksums that SQLite omitted. A later call detects unfinished work by finding a
-	// frame without salts, so the earliest such frame must be repaired last in case the process dies midway.
-	// Therefore publish the new checksum in the wal-index first, and then rewrite the frame headers from last
-	// to first.
+	// Repair the earliest frame last. If the process dies midway, that frame still lacks its checksum, so the
+	// next attempt finds it and redoes all the work.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {

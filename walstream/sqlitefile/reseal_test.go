@@ -59,8 +59,8 @@ func (f *files) recovered(t *testing.T) string {
 	return strings.TrimSpace(string(out))
 }
 
-// SQLite can commit WAL frames without checksums, and recovery from the WAL alone then loses them. Once
-// Writer.Acquire or Reseal has added the checksums, recovery finds those commits and all later ones.
+// A bug in SQLite up to 3.49 can commit WAL frames without checksums, which crash recovery then discards. After
+// the checksums are filled in, recovery must find every commit.
 func TestReseal(t *testing.T) {
 	t.Parallel()
 	for _, later := range []string{"", "INSERT INTO t(v) VALUES('later')"} {
@@ -79,9 +79,8 @@ func TestReseal(t *testing.T) {
 		if err := w.Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		// Writer.Acquire checks only the last WAL frame. If the test has committed another transaction, that
-		// frame has a valid checksum, so Acquire misses the earlier frames that lack one. Repair those frames
-		// explicitly.
+		// Acquire repairs the WAL only if its last frame is bad. A later, valid commit hides the problem, so
+		// that case needs an explicit repair.
 		if later != "" {
 			if err := sqlitefile.Reseal(files); err != nil {
 				t.Fatal(err)

@@ -13,18 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Restart resets the WAL so that the next transaction starts at its first frame. If the WAL is already empty,
-// it only truncates an oversized file and returns true. It returns false if the WAL is not fully checkpointed
-// or a reader still needs it. Until ctx is done, it waits for a running checkpoint and for readers that hold
-// read locks 1 to 4. As long as nothing is appended, new readers use read lock 0, which does not block a
-// restart.
+// Restart resets the WAL so that the next transaction starts at its first frame. It also empties the -wal file
+// if the file is larger than the given number of bytes.
 //
-// The caller must hold the write lock, have synced the database file and have no transaction in progress. The
-// keep argument is a size in bytes: a longer -wal file is truncated to zero.
+// It waits for readers and checkpoints until ctx is done. It returns false if one is still in the way, or if
+// the WAL is not fully checkpointed.
 //
-// Like SQLite's TRUNCATE checkpoint, Restart acquires the checkpoint lock, verifies that all frames are copied
-// and acquires read locks 1 to 4. It then publishes the header of an empty WAL with new salts, resets the read
-// marks and truncates the file.
+// The caller must hold the write lock, have synced the database file and have no transaction in progress.
 func (w *Writer) Restart(ctx context.Context, keep int64) (done bool, err error) {
 	if !w.held || w.dirty || len(w.pages) > 0 {
 		return false, errors.New("restart WAL: write lock not held, or in a transaction")

@@ -44,11 +44,11 @@ func (x *Index) Revoked() bool {
 	return ok && h.Version == revokedVersion
 }
 
-// CheckWAL checks that the -wal file has the frames that readers need according to the wal-index. Its error
-// wraps [ErrWALDiffers] if a frame is missing or does not match, and is [ErrRevoked] if [RevokeIndex] has
-// disabled the index. Of the frames that are not checkpointed yet, it reads only the first and the last. A nil
-// wal stands for a missing file. CheckWAL takes no lock and is safe while others write; a torn header is not an
-// error.
+// CheckWAL spot-checks that the -wal file matches the wal-index, and returns an error that wraps
+// [ErrWALDiffers] if not. A nil wal stands for a missing file.
+//
+// It returns [ErrRevoked] if the wal-index was deliberately invalidated. It takes no lock and is safe while
+// others write.
 func CheckWAL(wal *os.File, x *Index) error {
 	h, ok := x.Header()
 	if ok && h.Version == revokedVersion {

@@ -28,9 +28,9 @@ func StampOf(f *os.File) (Stamp, error) {
 	return Stamp{changed: st.Ctim, size: info.Size()}, nil
 }
 
-// writeStamped runs the write callback, which modifies the database file. It then records the file's new change
-// time and size in c.Stamp, if that is not nil. If the file had already changed since c.Stamp was taken,
-// c.Stamp keeps its old value, so that another process's write remains detectable.
+// writeStamped runs a callback that writes to the database file, and then updates the file's last known change
+// time and size. It skips the update if another process wrote to the file first, so that the foreign write can
+// still be detected.
 func (c *checkpointer) writeStamped(write func() error) error {
 	if c.Stamp == nil {
 		return write()

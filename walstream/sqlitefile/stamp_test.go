@@ -9,10 +9,8 @@ import (
 	"testing"
 )
 
-// Another process's write to the database file stays detectable even if a checkpoint writes to the file
-// afterwards. lsnode detects such writes by comparing the file's change time and size with saved values. A
-// checkpoint normally updates the saved values after each of its own writes. It must leave them alone if
-// another process wrote first.
+// lsnode detects another process's write to the database file by the file's change time and size. Such a write
+// must stay detectable after one of lsnode's own checkpoints.
 func TestStamped(t *testing.T) {
 	for _, foreign := range []bool{false, true} {
 		f, err := os.Create(filepath.Join(t.TempDir(), "app.db"))

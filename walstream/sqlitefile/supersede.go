@@ -22,28 +22,25 @@ const (
 	offVersionValid  = 92
 )
 
-// RenewSchema makes SQLite connections reload their cached schema, by advancing the schema cookie in page 1 by
-// a large random amount. It also clears the page's read-only flag.
+// RenewSchema changes the schema cookie in a copy of page 1, so that SQLite connections reload their cached
+// schema. It also marks the copy as writable, which is the form in which page 1 is replicated.
 func RenewSchema(page1 []byte) {
 	SetMark(page1, MarkWAL)
 	editPage1(page1, func() {
 		cookie := binary.BigEndian.Uint32(page1[offSchemaCookie:])
-		// far is the minimum amount added to the schema cookie, SQLite's counter of schema changes. A
-		// connection may have cached a schema that a failover discarded, and would keep using it if the cookie
-		// reached the same value again. A jump this large skips any such value in practice.
+		// Advance the schema cookie by a large amount. A connection may have cached a schema that was lost in a
+		// failover, and that schema's cookie must not come up again.
 		const far = 1 << 20
 		cookie = (cookie + far + rand.Uint32N(math.MaxInt32-far)) & math.MaxInt32
 		binary.BigEndian.PutUint32(page1[offSchemaCookie:], cookie)
 	})
 }
 
-// Supersede prepares page 1 of an earlier state of the database to be committed on top of the current state. It
-// modifies page1 in place; the present argument is the current page 1. It advances the change counter and
-// schema cookie beyond their values in both pages, and clears the read-only flag.
+// Supersede edits an old copy of page 1 so that it can be committed to restore an earlier state of the
+// database. The second argument is the current page 1. The edited copy is marked as writable.
 //
-// A connection caches the schema until the cookie changes. If the old cookie were restored, later schema
-// changes would reuse cookie values. A connection that had seen such a value with a different schema would then
-// write using its stale schema. (See Database File Format, 1.3.7 and 1.3.9.)
+// The change counter and schema cookie move forward instead of being restored. A repeated cookie would let a
+// connection keep using a stale cached schema. See Database File Format, 1.3.7 and 1.3.9.
 //
 // The error wraps [ErrIncompatible] if the page size, reserved bytes or text encoding differ, and
 // [ErrNotDatabase] if a header is invalid.

@@ -22,9 +22,8 @@ func page1(pageSize uint16, mark, reserved byte, change, cookie, encoding, valid
 	return b
 }
 
-// Supersede prepares an old version of page 1 to be committed over the current version. It sets the change
-// counter and schema cookie above their values in both versions. It rejects an incompatible or invalid page
-// without modifying it.
+// When an old page 1 is restored, its change counter and schema cookie must move forward, not back. An
+// incompatible or invalid page must be rejected unmodified.
 func TestSupersede(t *testing.T) {
 	for _, tt := range []struct {
 		name          string

@@ -37,8 +37,8 @@ type Files struct {
 	// Stamp, if not nil, points to the last known change time and size of Main. Checkpoints and MarkFile
 	// update it after their own writes, so that the caller can detect writes by other processes.
 	Stamp *Stamp
-	// SyncFailures, if not nil, is notified of every failed fsync of Main or Wal by this package. Linux reports
-	// such a failure only once per descriptor, so a later fsync by the owner of the files would succeed.
+	// SyncFailures, if not nil, is notified when this package fails to fsync Main or Wal. Linux reports such a
+	// failure only once, so other users of the descriptor would never learn of the lost data.
 	SyncFailures interface{ Record(*SyncError) }
 }
 
@@ -154,10 +154,10 @@ func (w *Writer) begin() (err error) {
 	return nil
 }
 
-// resealTail repairs a WAL whose last frame has a missing or unexpected checksum, and returns the updated
-// wal-index header. SQLite up to 3.49 can commit frames without checksums, and resealTail fills them in. It
-// also completes an earlier repair that was interrupted. It returns [ErrWALDiffers] if no frame lacks a
-// checksum.
+// resealTail is called when the last WAL frame has a bad checksum. SQLite up to 3.49 can omit checksums, so it
+// fills in missing ones and returns the updated wal-index header.
+//
+// If it finds nothing to fill in, the WAL is really damaged and the error is [ErrWALDiffers].
 func (w *Writer) resealTail(h IndexHeader) (IndexHeader, error) {
 	w.hdr = h
 	resealed, err := w.reseal()

@@ -344,17 +344,15 @@ func TestWriterTornRestart(t *testing.T) {
 	}
 }
 
-// CurrentMark returns an up-to-date read-only flag (byte 18 of the database header), although it takes no lock.
-// While it runs, a writer keeps committing new values of that byte and restarting the WAL. The result must come
-// from a commit that was the latest at some point during the call.
+// TestCurrentMark reads the database's write version without locks, while a writer keeps changing it and
+// restarting the WAL. No read may return a stale or wrong value.
 func TestCurrentMark(t *testing.T) {
 	f := openFiles(t, "512")
 	w := f.writer(t)
-	// Each commit in this test stores its own number, modulo marks, in the header byte that CurrentMark
-	// returns. The result of CurrentMark thus reveals which commit it read.
+	// The writer cycles through this many write versions, so that each value read reveals which commit it came
+	// from.
 	const marks = 200
-	// other is stored at byte 18 of page 2 and never in page 1. A reader that gets this value has read the
-	// wrong page.
+	// This value is written only to page 2, so reading it means that the wrong page was read.
 	const other = 255
 	markOf := func(commit int64) byte { return sqlitefile.MarkWAL + byte(commit%marks) }
 	var begun, done, overlapped atomic.Int64
@@ -379,14 +377,14 @@ func TestCurrentMark(t *testing.T) {
 	if err := errors.Join(w.ReadPage(1, page), w.ReadPage(2, second)); err != nil {
 		t.Fatal(err)
 	}
-	// Store a recognizable value at byte 18 of page 2, to catch a reader that mistakes page 2 for page 1. This
-	// does not corrupt the database: page 2 holds an empty table, so that byte is free space.
+	// Give page 2 a telltale value where page 1 has its write version, in case CurrentMark reads the wrong
+	// page. In page 2 that byte is unused.
 	sqlitefile.SetMark(second, other)
 	for n := int64(1); len(failed) == 0 && (n <= marks || overlapped.Load() < 10); n++ {
 		begun.Store(n)
 		sqlitefile.SetMark(page, markOf(n))
-		// After every other WAL restart, write page 2 as well. Frames that held page 1 then hold page 2, which
-		// exposes a reader that uses a frame number from before the restart.
+		// Alternate between two WAL layouts, with and without page 2. A reader that uses a frame number from
+		// before a restart then gets the wrong page.
 		if n/10%2 == 1 {
 			if err := w.Page(2, second); err != nil {
 				t.Fatal(err)
@@ -458,8 +456,8 @@ func TestWriterMisuse(t *testing.T) {
 	}
 }
 
-// Restart truncates an oversized -wal file that has no committed frames, as a large rolled-back transaction
-// leaves it.
+// A large rolled-back transaction leaves a big -wal file with no committed frames. Restarting the WAL must
+// truncate that file.
 func TestRestartTruncatesEmptyWAL(t *testing.T) {
 	f := openFiles(t, "4096")
 	f.exec(t, "pragma wal_checkpoint(truncate)")

@@ -209,9 +209,11 @@ func (o *externalConn) connect(ctx context.Context, lost chan struct{}) (*nats.C
 	)
 }
 
-// watch periodically checks the server's message size limit (max_payload), and tests whether subjects on which
-// publishing was denied are now allowed. It returns true when the connection is lost or ctx is done. It returns
-// false if max_payload is too small and the caller should reconnect to see whether it was raised.
+// watch monitors a NATS connection for changes in permissions and in the message size limit. It returns true
+// once the connection is lost or ctx is done.
+//
+// While the size limit is too small, it eventually returns false. The caller should then reconnect to learn the
+// current limit.
 func (o *externalConn) watch(ctx context.Context, nc *nats.Conn, lost <-chan struct{}) (gone bool) {
 	ticker := time.NewTicker(o.cfg.pollInterval)
 	defer ticker.Stop()
@@ -267,10 +269,8 @@ func permissionRemedy(cluster string) string {
 	return fmt.Sprintf("allow this node's NATS user to publish and subscribe to %s", subjectAll(cluster))
 }
 
-// probeDenied checks whether the server now allows publishing on the subjects that it denied earlier. The
-// server does not announce permission changes, so probeDenied publishes a test message on each subject and
-// stops at the first failure. Followers ignore the test message, which has the kind [Standing] and a zero
-// position.
+// probeDenied checks whether the NATS server now allows publishing on subjects that it denied earlier.
+// Permission changes are not announced, so it publishes test messages, which followers ignore.
 func (o *externalConn) probeDenied(nc *nats.Conn) {
 	o.mu.Lock()
 	denied := slices.Collect(maps.Keys(o.denied))
@@ -281,7 +281,7 @@ func (o *externalConn) probeDenied(nc *nats.Conn) {
 		message := o.cfg.Sealer.seal(nil, db, probe.Post, encodeNotice(nil, Standing, probe))
 		before := nc.LastError()
 		if nc.Publish(subj, message) != nil || nc.FlushTimeout(externalTimeout) != nil || nc.LastError() != before {
-			// The server still denies publishing on this subject, or the test message could not be sent.
+			// Publishing on this subject failed again, so try later.
 			return
 		}
 		o.mu.Lock()

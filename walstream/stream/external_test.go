@@ -168,8 +168,8 @@ func TestExternalNATSSeesNothingAndChangesNothing(t *testing.T) {
 	}
 	try("another key's under our ID", msg.Subject, s.seal(nil, "db", x.Post, encodeWhole(nil, record)))
 
-	// A replayed message is delivered again. It still carries its original start and end positions, so the
-	// handler can recognize it as a duplicate.
+	// An eavesdropper can replay a genuine message. It is delivered with its original positions, so the
+	// receiver can recognize the duplicate.
 	before := in.count()
 	if err := eve.Publish(msg.Subject, msg.Data); err != nil {
 		t.Fatal(err)

@@ -63,8 +63,8 @@ func (k *Keeper) connect() (jetstream.JetStream, error) {
 	return k.js, nil
 }
 
-// Most returns the maximum size in bytes of the data that [Keeper.Keep] can publish: the server's payload
-// limit minus room for headers. It connects to the server if necessary.
+// Most returns the size limit in bytes for the data of one message, after allowing for headers. It connects to
+// the NATS server if necessary.
 func (k *Keeper) Most() (int, error) {
 	js, err := k.connect()
 	if err != nil {

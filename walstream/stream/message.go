@@ -18,9 +18,8 @@ const (
 	// Announced is a message that carries only the header of a transaction that is too large to send over NATS.
 	// The receiver pulls the range from Header.Pre to Header.Post from the sender's transaction log.
 	Announced MessageKind = 2
-	// Standing is a message that reports the sender's position in Header.Post and carries no transaction. Only
-	// Database and Post of the header are meaningful. Outside tests, a [Publisher] sends it only with a zero
-	// position, to check its permissions on an external NATS server.
+	// Standing is a message with no transaction, only a database name and a position. The primary uses it to
+	// test whether an external NATS server lets it publish.
 	Standing MessageKind = 3
 
 	sealedKind MessageKind = 0x80 // wraps an encrypted message of another kind; sealedHead documents the layout
@@ -29,9 +28,10 @@ const (
 // Message is one message that the primary sends to its followers over NATS.
 type Message struct {
 	Kind MessageKind
-	// Header describes the transaction that the message carries or announces. In a message without a
-	// transaction, it gives only the database and the sender's position. Header.Place, the location in the
-	// primary's WAL, is set only if the message carries the complete transaction.
+	// Header describes the message's transaction. A test message has no transaction, and sets only the database
+	// and position.
+	//
+	// Header.Place is set only if the message contains the transaction's pages.
 	Header walstream.Header
 	// Record is the encoded transaction, whose CRC has been verified. It is nil unless the message carries a
 	// complete transaction (Kind is Whole). The receiver may retain it.

@@ -99,9 +99,8 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 	log := wiretest.NewMemLog("db")
 	c := serveLog(t, log)
 	p := publisher(t, b)
-	// The test publishes 4 batches of 100 transactions, each after the follower has made a new connection. It
-	// cuts each connection after at most 505 KB. A batch is larger than that, so a connection breaks during
-	// every batch.
+	// Publish 4 batches of 100 transactions. Each connection is cut before it has carried a whole batch, so the
+	// follower must reconnect every time.
 	const parts, part = 4, 100
 	const n = parts * part
 	connected := make(chan struct{}, parts)
@@ -119,8 +118,7 @@ func TestFollowerReconnectsAndCatchesUp(t *testing.T) {
 		}
 		select {
 		case connected <- struct{}{}:
-		// Do not block. The channel is full, so the publishing goroutine already has all the signals that it
-		// will wait for.
+		// The publisher waits for one reconnect per batch, so further notifications can be dropped.
 		default:
 		}
 	}

@@ -15,13 +15,11 @@ import (
 
 const relayBuffer = 64 << 10
 
-// relay copies bytes in both directions between conn, a follower's connection, and inner, a pipe to the
-// embedded NATS server. It is needed because that server accepts in-process connections only as pipes. When
-// either side ends or ctx is done, relay closes both and waits for the copying to stop.
+// relay connects a follower to the embedded NATS server, which accepts in-process connections only as pipes. It
+// copies in both directions until either side ends or ctx is done, and then closes both.
 //
-// A follower that stops reading blocks only the server's writer for that follower. relay closes the connection
-// if a write takes longer than the stall timeout. The server's own write deadline is not enough: it closes only
-// the pipe, which does not interrupt a blocked write to conn.
+// It also gives up if a write exceeds the stall timeout. The NATS server's own write deadline covers only the
+// pipe, not the follower's connection.
 func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error {
 	closeBoth := func() {
 		conn.Close()
@@ -46,9 +44,8 @@ func relay(ctx context.Context, conn, inner net.Conn, stall time.Duration) error
 // pump copies from src to dst until either fails or is closed. A closed connection is not an error. Each write
 // must finish within the stall timeout.
 //
-// pump passes every chunk that it reads to the complete callback. It buffers the data until the callback
-// returns true, the buffer is full or reading fails. It avoids io.Copy, whose buffering depends on the
-// connection types.
+// To avoid writing partial messages, pump buffers data until the callback reports a message boundary or the
+// buffer is full.
 func pump(dst, src net.Conn, stall time.Duration, complete func([]byte) bool) error {
 	buf := make([]byte, relayBuffer)
 	held := 0

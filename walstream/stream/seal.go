@@ -67,14 +67,15 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 	return nil
 }
 
-// sealedHead is the length of the fields that precede the nonce in an encrypted message. The layout, with
-// sizes in bytes, is:
+// sealedHead is the length of the fields that precede the nonce in an encrypted message. The layout, with sizes
+// in bytes, is:
 //
 //	version (1) | kind (1) | key ID (4) | position (24) | nonce (24) | ciphertext
 //
-// The kind is always sealedKind, and the position is Header.Post of the enclosed message. The cipher also
-// authenticates a fixed label, the fields before the nonce, and the length-prefixed cluster ID and database
-// name.
+// The kind byte marks the message as encrypted. The position is the one at which the enclosed transaction ends.
+//
+// The cipher also authenticates a fixed label, the fields before the nonce, and the length-prefixed cluster ID
+// and database name.
 const sealedHead = 2 + 4 + 24
 
 // sealOverhead is the number of bytes that the message header and encryption add to an encoded transaction.

@@ -112,8 +112,8 @@ func (s *Subscriber) Run(ctx context.Context) error {
 	return err
 }
 
-// lostError wraps err in ErrLost. If the server is external and ctx is not done, it also records the
-// problem in Troubles.
+// lostError wraps err in ErrLost. A failure with an external NATS server is also reported to the operator,
+// unless ctx is done.
 func (s *Subscriber) lostError(ctx context.Context, op string, err error) error {
 	switch {
 	case s.cfg.URL == "" || ctx.Err() != nil:
@@ -202,17 +202,15 @@ func (s *Subscriber) receive(ctx context.Context, nc *nats.Conn) error {
 	}
 }
 
-// countDropped adds the messages that the subscription has dropped since the previous call to s.dropped, and
-// logs their number. The counted argument is the subscription's total at the previous call, and the result is
-// the new total.
+// countDropped logs and counts any newly dropped messages. It takes the subscription's previous total of
+// dropped messages and returns the new total.
 //
-// Polling the total is more reliable than watching for nats.ErrSlowConsumer. The NATS client clears that error
-// as soon as a message fits in its buffer again.
+// Watching for nats.ErrSlowConsumer would be unreliable, because the NATS client clears that error as soon as
+// its buffer has room.
 func (s *Subscriber) countDropped(sub *nats.Subscription, counted int) int {
 	n, err := sub.Dropped()
 	if err != nil || n == counted {
-		// Keep the previous total: either no further message was dropped, or sub.Dropped failed because the
-		// subscription has ended.
+		// No more messages were dropped, or the subscription has ended.
 		return counted
 	}
 	s.dropped.Add(uint64(n - counted))

@@ -61,9 +61,8 @@ func (t *Troubles) String() string {
 	return strings.Join(append(texts, impactNote), "; ")
 }
 
-// Silent reports whether a failure to connect, publish or subscribe currently keeps the external NATS server
-// from delivering the primary's messages. The failure may affect just one database. Silent returns false if t
-// is nil.
+// Silent reports whether delivery through the external NATS server is currently failing for at least one
+// database. It returns false if t is nil.
 func (t *Troubles) Silent() bool {
 	if t == nil {
 		return false

@@ -10,15 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append appends t to the log. t is a transaction, or an epoch record, which starts a new epoch without
-// changing any page. If t.Kind is KindBase, Append instead calls [Log.Base], which restarts the database's log.
+// Append adds a transaction to the log. It is durable after [Log.Sync]. A record of kind KindBase is passed to
+// [Log.Base] instead, which discards the database's earlier history.
 //
-// The encoded argument holds the records that [walstream.Encode] produced for t. If it is empty, Append encodes
-// t itself. The transaction is written when Append returns, and durable after [Log.Sync].
+// If the caller has already encoded t with [walstream.Encode], it can pass the records to save work.
 //
-// A transaction that does not start at the database's last position is rejected with [ErrGap]. After any other
-// error, such as a full disk, no part of the transaction is visible. Append may then be retried, unless the
-// error is [ErrFailed] or [ErrClosed].
+// A transaction that does not start at the database's last position is rejected with [ErrGap]. After other
+// errors, no part of the transaction is visible. Append may then be retried, unless the error is [ErrFailed] or
+// [ErrClosed].
 func (l *Log) Append(t *walstream.Txn, encoded [][]byte) error {
 	if t.Kind == walstream.KindBase {
 		return l.Base(&t.Header)
@@ -116,8 +115,8 @@ func (l *Log) checkFollows(h *walstream.Header) error {
 	return nil
 }
 
-// Base restarts the log of a database at h.Post and discards the database's earlier transactions. h.Kind
-// must be KindBase. The change is durable after [Log.Sync].
+// Base discards a database's logged transactions and starts its log afresh at the position h.Post. h.Kind must
+// be KindBase. The change is durable after [Log.Sync].
 func (l *Log) Base(h *walstream.Header) error {
 	record, _, err := walstream.EncodeOne(&walstream.Txn{Header: *h, Pages: walstream.NoPages}, walstream.MaxRecordSize)
 	if err != nil {
@@ -180,9 +179,8 @@ type txnWriter struct {
 	seq     walstream.Sequence
 	start   format.Location // location of the first record; zero until it is written
 	written uint64          // number of records written so far
-	// countBefore is the number of entries that had been appended to the log since Open when this transaction
-	// started writing. If the transaction fails, the count shows whether other entries have been appended
-	// meanwhile. If so, its records cannot be truncated away.
+	// countBefore is the log's entry count just before this transaction. A failed transaction can be truncated
+	// away only if the count shows that nobody else has appended since.
 	countBefore uint64
 	done        bool // set once the add method has accepted the transaction's final record
 	post        walstream.Position

@@ -42,8 +42,9 @@ type assembler struct {
 }
 
 // next returns the database's next complete transaction, or io.EOF at the end of the scan. It skips
-// transactions that were discarded when the log was rewound. It also returns the records that [Log.Base] writes
-// to set a new starting position for the database.
+// transactions that were later discarded.
+//
+// The result can also be a base record, which has no pages and only sets a new starting position.
 func (a *assembler) next() (*storedTxn, error) {
 	a.parts = nil
 	for {

@@ -26,8 +26,8 @@ type history struct {
 	states []dbState
 }
 
-// dbState is one state in which the test may find a database's log after a crash. It consists of a starting
-// position, the transactions after it, and a position up to which transactions may have been trimmed away.
+// dbState describes what one database's log may contain after a crash. Transactions up to maxBase may be
+// missing, because they were trimmed.
 type dbState struct {
 	begin   walstream.Position
 	txns    []*walstream.Txn
@@ -233,9 +233,8 @@ func (c *crasher) trim(t *testing.T) {
 		p.maxBase = d.To
 		h.push(p)
 	}
-	// The test keeps a list of the states in which each database may be found after a crash. Let every state in
-	// the list lack the trimmed transactions. This is more lenient than necessary: Trim syncs the log before it
-	// deletes anything, and that sync rules out the older states.
+	// After a crash, accept that the trimmed transactions are missing, whichever earlier state the database is
+	// found in.
 	for _, h := range c.dbs {
 		for i := range h.states {
 			h.states[i].maxBase = maxPosition(h.states[i].maxBase, h.current().maxBase)
@@ -255,9 +254,10 @@ func (c *crasher) sync(t *testing.T) {
 	c.forgetOldStates()
 }
 
-// forgetOldStates is called after a sync, and makes the test expect each database's latest state after the next
-// crash. It does nothing if the simulated crash has already happened. Recovery uses a copy of the disk taken at
-// the crash, which later syncs do not affect.
+// forgetOldStates is called after a sync. From then on, the test no longer accepts an older state of any
+// database after a crash.
+//
+// A sync that comes after the simulated crash does not count.
 func (c *crasher) forgetOldStates() {
 	if c.crashed() != nil {
 		return

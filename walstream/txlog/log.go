@@ -37,8 +37,8 @@ type Log struct {
 		// mark is the value of the last durability marker written. Such a marker is a log entry that tells
 		// crash recovery how far the log had been synced.
 		mark format.Location
-		// count is the number of entries appended since Open, excluding the markers of how far the log is
-		// durable.
+		// count is the number of entries appended since the log was opened. Entries that only record sync
+		// progress are not counted.
 		count uint64
 	}
 	prealloc preallocator
@@ -59,8 +59,8 @@ type Log struct {
 		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database
-		// round is the next fsync, which callers of Sync share and wait for. It is nil until a caller requests
-		// that fsync.
+		// This batch collects the callers that are waiting for the next fsync. It is nil until one of them
+		// requests that fsync.
 		round *syncBatch
 	}
 	wakeSyncer chan struct{} // wakes syncLoop

@@ -28,8 +28,7 @@ type model struct {
 // timeline is the expected log of one database.
 type timeline struct {
 	base walstream.Position
-	// head is the header of the log entry just before this timeline's first transaction. Its Kind is 0 if there
-	// is no such entry.
+	// head is the header of the log entry that precedes txns. Its Kind is 0 if there is none.
 	head walstream.Header
 	txns []*walstream.Txn
 }

@@ -18,14 +18,14 @@ const (
 // new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
 // preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	// small enables preallocation. It is true if the last fsync had little data to write. That suggests a
-	// workload of small, individually synced appends, which is where preallocation pays off.
+	// This flag is true if the last fsync wrote little data. Log space is preallocated only then, because only
+	// small appends benefit.
 	small atomic.Bool
 	zeros []byte
 }
 
-// synced is called after an fsync has made the range [from, to) of the log durable. It enables preallocation if
-// that range is smaller than smallSyncLimit and within one segment, and disables it otherwise.
+// synced notes that an fsync covered the range [from, to) of the log. Preallocating file space pays off only
+// for small fsyncs, so the size of this range turns it on or off.
 func (r *preallocator) synced(from, to format.Location) {
 	r.small.Store(from.Seg == to.Seg && to.Off-from.Off < smallSyncLimit)
 }

@@ -15,12 +15,11 @@ import (
 // Since iterates over the transactions of db after the given position. It stops where the log ended when the
 // loop started.
 //
-// The pages of a large transaction, one that takes several log records, are read on demand and only until the
-// loop advances. The caller may retain smaller transactions.
+// Large transactions are read lazily and are valid only during their iteration. Transactions that fit in one
+// log record may be retained.
 //
-// [Log.Void] may rewind the log during the loop. If it discards only transactions that the loop has not
-// reached, the loop continues with any replacements. If it discards the transaction yielded last, the loop
-// fails with [ErrNotOnLine].
+// Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnLine] if a
+// transaction that it has already yielded is discarded.
 //
 // The loop ends at the first error, such as:
 //   - [ErrTruncated]: the position is older than the log.
@@ -86,9 +85,8 @@ func (l *Log) Written(db string, after, until walstream.Position) (pages []uint3
 	return slices.Compact(pages), err
 }
 
-// At returns the last position in the log of db whose TXID is at most txid. Passing the result to
-// [Log.Void] rewinds the log to that TXID. At returns false if the log does not reach back that far or
-// cannot be read.
+// At returns the newest logged position of db whose TXID is at most txid. It returns false if the log does not
+// reach back that far or cannot be read.
 func (l *Log) At(db string, txid walstream.TXID) (walstream.Position, bool) {
 	return l.floor(db, func(p walstream.Position) bool { return p.TXID <= txid })
 }
@@ -144,8 +142,7 @@ func (l *Log) floor(db string, within func(walstream.Position) bool) (walstream.
 	return best, ok
 }
 
-// view is a reader's snapshot of part of the log for one database. It records where each segment ended, and
-// which of the database's records were discarded, when the view was created.
+// view is a reader's snapshot of part of one database's log. Later appends and rewinds do not change it.
 type view struct {
 	log      *Log
 	segs     []*segment
@@ -299,8 +296,8 @@ func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, erro
 	return &format.Void{Database: db, From: from, Last: last}, nil
 }
 
-// headerAt returns the header of the transaction that ends at pos, or [ErrNotOnLine] if the log does not
-// contain pos. The header is zero if the log starts at pos and has no header for that position.
+// headerAt returns the header of the transaction that ends at pos, or [ErrNotOnLine] if pos is not in the log.
+// For the log's starting position, the header may be unknown and is then zero.
 func (l *Log) headerAt(db string, pos walstream.Position) (walstream.Header, error) {
 	l.mu.Lock()
 	st := l.mu.index.Get(db)

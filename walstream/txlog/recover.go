@@ -142,9 +142,10 @@ func (r *recovery) loadSegment(i int) error {
 	return nil
 }
 
-// loadRoster reads the segment's roster: the list, at the start of the file, of each database's last
-// transaction header before this segment. It returns the offset at which the list ends. If f is the oldest
-// segment, the headers become the databases' starting positions in the index.
+// loadRoster reads the list at the start of a segment file that gives each database's position at that point.
+// It returns the offset after the list.
+//
+// The list in the oldest segment determines where each database's log begins.
 func (r *recovery) loadRoster(f *segmentFile) (int64, error) {
 	s := &scanner{segs: []*segment{f.seg}, ends: []int64{f.size}, at: format.Location{Seg: f.no, Off: format.HeadSize}}
 	headers, err := readRoster(s, f.head.Rosters)
@@ -291,9 +292,8 @@ func (r *recovery) indexRecord(seg *segment, f frame, record *walstream.Record) 
 	case record.First:
 		p = format.Partial{Start: f.at}
 	case !known && f.at.Seg == r.files[0].no:
-		// This record is in the oldest segment, so its transaction may have begun in a segment that has since
-		// been deleted. Keep following the transaction: it cannot be read, but its last record gives the
-		// database's position.
+		// This transaction may have begun in a deleted segment, so its pages are lost. Track its remaining
+		// records anyway, because the last one gives the database's position.
 		p = format.Partial{Parts: uint32(record.Part)}
 	case !known || int(p.Parts) != record.Part:
 		delete(r.partial, name)

@@ -57,11 +57,11 @@ func (f *segmentFile) zeroFrom(from int64) (bool, error) {
 // dropFrom removes the i-th and all later segments, because the valid log ends at the given location. It
 // returns an error instead if the log is known to have been durable beyond that location.
 func (r *recovery) dropFrom(i int, at format.Location, cause error) error {
-	// beyond is true if the damaged part of the log is known to have been synced. The damage is then real
-	// corruption, and not a write that a crash cut short.
+	// Determine whether the bad data had been synced. If so, it is real corruption and not a write that a crash
+	// cut short.
 	//
-	// The start of the oldest file is known to be synced, unless that file is the very first segment. Older
-	// segments have been deleted, and the log is always synced before such a deletion.
+	// The log is synced before old segments are deleted. After any such deletion, the start of the oldest
+	// remaining file is therefore known to be synced.
 	beyond := i == 0 && at.Seg != 1
 	size := int64(0)
 	for j := max(0, i-1); j < len(r.files) && !beyond; j++ {
@@ -102,11 +102,11 @@ func (r *recovery) remove(i int) error {
 	return nil
 }
 
-// durableBeyond reports whether the segment file f proves that the log was once durable past the given
-// location. There are two kinds of proof:
-//   - A durability marker that names a later location. The search for markers starts at the given file offset.
-//   - A footer, if the given location is in an earlier segment. A footer is written only after all preceding
-//     data is durable.
+// durableBeyond searches a segment file for proof that the log had been synced past the given location. Damage
+// at that location is then real corruption, not an interrupted write.
+//
+// The proof is either a record of a later sync, or the footer of a later segment. Records are searched from the
+// given file offset.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {
@@ -162,8 +162,8 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// startSegment creates a new segment to append to, after the n existing ones, which are all full. If n is 0, it
-// creates segment 1.
+// startSegment creates the next segment file to append to. n is the number of existing segments, which must all
+// be full.
 func (r *recovery) startSegment(n int) error {
 	r.log.mu.index = r.index
 	head, frames := format.Head{No: 1}, []byte(nil)

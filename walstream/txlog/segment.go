@@ -186,8 +186,8 @@ func (s *scanner) load(f *frame) ([]byte, error) {
 	return b, nil
 }
 
-// prefix returns the first n bytes of f, which must be the frame that the scanner returned last. The frame
-// points into the scanner's buffer, which this read may refill, so prefix updates f to keep it valid.
+// prefix returns the first n bytes of f, which must be the scanner's most recent frame. It may refill the
+// scanner's buffer, and updates f to match.
 func (s *scanner) prefix(f *frame, n int) ([]byte, error) {
 	after := s.at
 	s.at = f.at

@@ -129,11 +129,11 @@ func (l *Log) markDurableLocked() {
 	}
 }
 
-// syncFiles finishes the segments that have become full, oldest first: it syncs each one and appends its
-// footer. If tail is set, it then syncs the newest segment. The caller holds l.files.
+// syncFiles syncs each full segment and writes its footer, oldest first. If tail is set, it also syncs the
+// newest segment. The caller holds l.files.
 //
-// Crash recovery takes a footer as proof that all earlier segments were durable, and reports a missing segment
-// file as corruption. So if any segment file is new, syncFiles syncs the directory before it writes a footer.
+// The directory is synced before any footer is written. Crash recovery assumes that no file before a footer can
+// be missing.
 func (l *Log) syncFiles(segs []*segment, tail bool) error {
 	last := segs[len(segs)-1]
 	if !last.nameDurable {

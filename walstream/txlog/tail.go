@@ -31,12 +31,10 @@ func (t *Tail) Close() {
 	delete(t.log.mu.tails, t)
 }
 
-// Next waits until at least one database has new durable data, and returns the names of those databases. "New"
-// means since the previous call, or since the Tail was created. Next syncs the log itself if necessary. It
-// returns an error if ctx is done or [Log.Sync] fails.
+// Next waits until a sync has covered new transactions, and returns the names of their databases. It syncs the
+// log itself if necessary.
 //
-// A name can be reported early: a database that was appended to during an fsync may be listed before that data
-// is durable.
+// A listed database may also have transactions that are not durable yet.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)
@@ -58,8 +56,8 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// drain returns and clears the names of the databases that Next has yet to report. synced reports whether
-// everything appended to the log is durable.
+// drain returns and clears the names of the databases that were changed and then synced. The boolean result is
+// true if the whole log is durable.
 func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

@@ -30,8 +30,7 @@ func TestTail(t *testing.T) {
 			}
 		}
 	}
-	// Database "a" was written before the Tail existed, but not synced. Its data becomes durable only now, so
-	// the Tail reports it.
+	// The earlier append to database "a" becomes durable only now, so it counts as new.
 	next("a")
 	fill(t, l, rnd, "c", 2)
 	fill(t, l, rnd, "b", 1)

@@ -16,7 +16,7 @@ type Dropped struct {
 	Database string
 	From, To walstream.Position // result of Log.First before and after trimming
 	Keep     walstream.Position // the caller asked to retain everything after this position
-	// Early is true if Trim, to meet its size limit, deleted transactions that the caller had asked to retain.
+	// Early is true if the log's size limit forced the deletion of transactions that the caller wanted to keep.
 	Early bool
 }
 
@@ -57,9 +57,10 @@ func (l *Log) Exceeds(maxBytes int64) bool {
 	return size > maxBytes
 }
 
-// Grown estimates how many bytes of log lie ahead of a reader of db at the given position. It measures from the
-// next transaction of db to the end of the log, including other databases' data. It returns 0 if the reader is
-// at the last position of db, and math.MaxInt64 if the log does not reach back to the reader's position.
+// Grown returns roughly how many bytes have been logged since db moved past the given position, including other
+// databases' data.
+//
+// It returns 0 if db has not moved, and math.MaxInt64 if the position is older than the log.
 func (l *Log) Grown(db string, since walstream.Position) (bytes int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -62,9 +62,8 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	return err
 }
 
-// writeMark appends a marker that records how far the log is durable, unless the last marker is up to date.
-// This saves work in the next Open, which rewrites all data that is not known to be durable. The caller holds
-// l.write.
+// writeMark appends a record of how far the log is durable, unless that is already recorded. This speeds up the
+// next Open, which need not flush that part to disk again. The caller holds l.write.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
@@ -102,8 +101,8 @@ func (l *Log) rotate(old *segment) (*segment, error) {
 	return s, nil
 }
 
-// roster is the encoded list with which a segment begins. It holds the header of each database's last
-// transaction before that segment.
+// roster is an encoded list of every database's position, written at the start of each segment. It keeps those
+// positions known after older segments are deleted.
 type roster struct {
 	count  uint32
 	frames []byte

@@ -25,10 +25,10 @@ const (
 	// record before that location as corruption, and a bad record after it as an incomplete write left by a
 	// crash.
 	KindMark = 1
-	// KindVoid is a frame that discards the records of one database, from a given location up to the frame
-	// itself.
+	// KindVoid marks a log entry that cancels one database's most recent records, from a given log location
+	// onward.
 	KindVoid = 2
-	// KindRoster frames begin a segment. Each holds the header of one database's last transaction before the
+	// KindRoster marks a log entry that repeats one database's latest transaction header at the start of a
 	// segment. The database's position thus stays known after older segments are deleted.
 	KindRoster = 3
 
@@ -126,8 +126,8 @@ func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
 
-// ParseRoster parses the body of a [KindRoster] frame, which holds the header of a database's last transaction
-// in earlier segment files. It returns false if the body is malformed.
+// ParseRoster decodes the transaction header in the body of a [KindRoster] log entry. It returns false if the
+// body is malformed.
 func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	last, rest, err := parseOptionalHeader(body)
 	return last, err == nil && len(rest) == 0 && last.Kind != 0
@@ -141,8 +141,8 @@ func parseLocation(b []byte) Location {
 type Void struct {
 	Database string
 	From     Location // location of the first discarded record
-	// Last is the header of the log entry that becomes the database's newest once the later transactions are
-	// discarded. Its Kind is 0 if there is no such entry.
+	// Last is the header of the log entry to which the database is rewound. Its Kind is 0 if there is no such
+	// entry.
 	Last   walstream.Header
 	Forget bool // discard the database's entire log
 }

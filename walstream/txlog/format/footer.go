@@ -14,16 +14,16 @@ import (
 //	body | "LSLGFOOT" | body offset (8) | body size (4) | body CRC (4) | CRC of the preceding 24 bytes (4)
 //
 // The body has one [Entry] for each database that changed in the segment or has a transaction continuing in the
-// next one. An entry stores the following fields in order. A "header" is a transaction header preceded by its
-// length (2).
+// next one. The table lists the fields of an Entry in order, with their encoding and their meaning for that
+// database. A "header" is a transaction header preceded by its length (2).
 //
 //	Name           length (1), bytes  name of the database
 //	Exists         flag (1)           whether the database has a position yet
-//	Base           header             the entry just before its oldest retained transaction
+//	Base           header             gives the position at which its log starts
 //	Last           header             its newest transaction
 //	Span.Straddle  header             a transaction that began in an earlier segment and ends in this one
 //	BaseAt         location (16)      where its retained records start in the log
-//	End            location (16)      where they end
+//	End            location (16)      where its retained records end
 //	Open.Start     location (16)      where its unfinished transaction starts
 //	Open.Parts     count (4)          how many records of that transaction are written
 //	Span.Anchors   count (4), items   a sample of its transactions, for seeking
@@ -42,16 +42,17 @@ const (
 // Interval is a range of the log in which one database's records have been discarded.
 type Interval struct {
 	From, To Location
-	// Last is the header of the database's last transaction before the discarded range.
+	// Last is the header of the transaction to which the database's log was rewound.
 	Last walstream.Header
 }
 
-// Span helps a reader find one database's transactions in one segment. A transaction that extends over several
-// segments belongs to the segment that holds its last record.
+// Span lists where some of one database's transactions start, for seeking within a segment. A transaction that
+// extends over several segments belongs to the one in which it ends.
 type Span struct {
-	// Anchors holds the locations of some of the database's transactions in this segment, so that a reader can
-	// start scanning near its target. The segment's first transaction is always included. If that transaction
-	// began in an earlier segment, Straddle is its header.
+	// Anchors holds the log locations of a sample of the database's transactions, for seeking. The sample
+	// starts with the first transaction that ends in this segment.
+	//
+	// If that transaction began in an earlier segment, the next field holds its header.
 	Anchors  []Anchor
 	Straddle walstream.Header
 }
@@ -65,18 +66,17 @@ type Anchor struct {
 // Entry describes one database in a segment's footer (its index), as of the end of that segment.
 type Entry struct {
 	Name string
-	// Exists is false if the database has no position in the log. For example, only part of its first
-	// transaction may have been written so far.
+	// Exists is false if the log has no history for the database, for example because its first transaction is
+	// still being written.
 	Exists bool
 	// Base and Last are the two ends of the database's log. Base gives the position just before the oldest
 	// retained transaction. Last is the header of the newest transaction.
 	Base, Last walstream.Header
-	// BaseAt and End delimit the part of the log that holds the database's retained records: BaseAt is its
-	// start, and End is its end.
+	// BaseAt and End are the locations at which the database's part of the log starts and ends.
 	BaseAt, End Location
 	Span        Span
-	// Voids records each time that the database's log was rewound while this segment was being written. Each
-	// item is a range of the log in which readers must ignore the database's records.
+	// Voids holds the ranges of the log in which this database's records must be ignored. Each comes from a
+	// rewind of the log while this segment was being written.
 	Voids []Interval
 	Open  Partial // transaction that continues in the next segment, or zero
 }

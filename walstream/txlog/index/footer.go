@@ -32,8 +32,8 @@ func (x *Index) Entries(seg uint64, touched map[string]struct{}, open map[string
 	return out
 }
 
-// Load adds to the index one database's entry from the footer of segment seg. It is called while the log is
-// being opened. The oldest argument is the number of the oldest existing segment.
+// Load restores one database's state from a segment's footer, while the log is being opened. seg is that
+// segment's number, and oldest is the lowest segment number on disk.
 func (x *Index) Load(seg, oldest uint64, e *format.Entry) {
 	begin := format.Location{Seg: seg}
 	if !e.Exists {

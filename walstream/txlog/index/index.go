@@ -33,13 +33,11 @@ type Index struct {
 // State is the index's record of one database. Other packages must treat its fields as read-only.
 type State struct {
 	Name string
-	// Base marks the start of the database's log: Base.Post is the position before the oldest retained
-	// transaction. Normally Base is the full header of the log entry that led to that position. If that header
-	// is unknown, Base.Kind is 0.
+	// Base describes the start of the database's log, which is the position Base.Post. If Base.Kind is 0, the
+	// rest of the header is unknown.
 	Base   walstream.Header
 	BaseAt format.Location // the database's records before this location are ignored
-	// Last is the header of the database's newest entry: a transaction, an epoch change or a restart of its
-	// log. Last.Kind is 0 if there is none.
+	// Last is the header of the database's newest log entry. Last.Kind is 0 if there is none.
 	Last  walstream.Header
 	End   format.Location   // end of the last frame that changed the database's log
 	Voids []format.Interval // ranges of discarded records; copy-on-write, so readers can retain the slice
@@ -118,8 +116,8 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase discards a database's history from the index and makes h.Post the new starting position of its log.
-// The two locations are the start and end of the record that holds h.
+// Rebase forgets a database's history and starts its log afresh at the position in h. The last two arguments
+// say where h itself is stored in the log.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[h.Database]
@@ -133,9 +131,8 @@ func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	st.Durable, st.pending = walstream.Position{}, walstream.Position{}
 }
 
-// Void updates the index for a log entry v that discards a database's newest transactions: those that start at
-// or after v.From. If v.Forget is set, the database's whole log is discarded. The location arguments say where
-// v itself starts and ends in the log.
+// Void applies a log entry that discards a database's newest transactions, or all of them if v.Forget is set.
+// The last two arguments say where that entry is stored in the log.
 func (x *Index) Void(v *format.Void, at, end format.Location) {
 	x.Moves++
 	st := x.dbs[v.Database]
@@ -152,8 +149,8 @@ func (x *Index) Void(v *format.Void, at, end format.Location) {
 		x.dbs[v.Database] = st
 	}
 	x.prune(v.Database, v.From)
-	// The discarded range can begin in a part of the log that is already deleted. None of the database's
-	// transactions remain then, so its log now starts at the position to which it was rewound.
+	// The log is being rewound to a point before its oldest remaining transaction. That point becomes the new
+	// start of the database's log.
 	if v.From.Before(st.BaseAt) {
 		st.Base, st.BaseAt = v.Last, at
 		st.Base.Database = v.Database
@@ -186,9 +183,10 @@ func (x *Index) prune(name string, from format.Location) {
 	}
 }
 
-// DropBefore removes all segments before seg from the index, and advances the start of each database's log
-// accordingly. To find the new starts, it needs the header of each database's last transaction before seg,
-// which the roster map provides.
+// DropBefore removes all segments before seg from the index. Each database's log then starts after its last
+// deleted transaction.
+//
+// The map gives the header of each database's last transaction before seg.
 func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	for no := range x.spans {
 		if no < seg {
@@ -208,12 +206,10 @@ func (x *Index) DropBefore(seg uint64, roster map[string]walstream.Header) {
 	}
 }
 
-// BaseAfterDrop predicts where one database's log would start if the segments before seg were deleted. The
-// roster map provides the header of each database's last transaction before seg.
+// BaseAfterDrop predicts which of a database's transactions would be the newest to become unreadable if all
+// segments before seg were deleted. It also returns the segment in which the remaining log would start.
 //
-// It returns the header of the newest transaction that would be wholly or partly deleted, and a segment number.
-// That number is normally seg. If the transaction continues into the remaining segments, it is the segment in
-// which the transaction ends.
+// The map gives the header of each database's last transaction before seg.
 func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream.Header) (walstream.Header, uint64) {
 	edge := format.Location{Seg: seg}
 	for no, spans := range x.spans {
@@ -221,9 +217,8 @@ func (x *Index) BaseAfterDrop(st *State, seg uint64, roster map[string]walstream
 			return sp.Straddle, no
 		}
 	}
-	// The database's log may have been rewound to a point before seg after that segment was created. The roster
-	// map then names a transaction that no longer counts. Use the transaction to which the log was rewound
-	// instead.
+	// The database's last transaction before seg may since have been discarded by a rewind of the log. If so,
+	// use the transaction to which the log was rewound.
 	var over *format.Interval
 	for i, v := range st.Voids {
 		if v.From.Before(edge) && !v.To.Before(edge) && (over == nil || v.From.Before(over.From)) {
@@ -250,9 +245,8 @@ func (x *Index) cutStraddle(name string, seg uint64) {
 	}
 }
 
-// Orphan handles a transaction, with header h, whose beginning was in a deleted segment. The transaction cannot
-// be read, so Orphan makes the database's log start after it. The end argument is the location at which the
-// transaction ends.
+// Orphan records a transaction that cannot be read because its beginning was in a deleted segment. The
+// database's log then starts after that transaction.
 func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st := x.dbs[h.Database]
 	if st == nil {
@@ -262,10 +256,10 @@ func (x *Index) Orphan(h *walstream.Header, end format.Location) {
 	st.Base, st.Last, st.End, st.BaseAt = *h, *h, end, format.Location{Seg: end.Seg}
 }
 
-// Anchor returns a location from which to scan the log to find the transaction that starts at pos. If strict is
-// set, the target is instead the transaction that ends at pos. Not every transaction is indexed, so the
-// location may be some distance before the target. Anchor returns false if no indexed transaction is early
-// enough.
+// Anchor returns a log location from which a forward scan reaches the transaction that starts at pos. It
+// returns false if it knows none.
+//
+// With strict set, the scan starts earlier, so that it also covers the transaction that ends at pos.
 func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format.Location, bool) {
 	limit := 1
 	if strict {
@@ -287,9 +281,8 @@ func (x *Index) Anchor(name string, pos walstream.Position, strict bool) (format
 	return best, best != format.Location{}
 }
 
-// anchorBefore returns the location of the last transaction in a sorted list that starts before pos, or false
-// if there is none. The limit argument selects the comparison: 0 means strictly before pos, and 1 means at or
-// before pos.
+// anchorBefore searches sorted anchors for the last one before pos, and returns its location. If limit is 1
+// instead of 0, an anchor exactly at pos also qualifies.
 func anchorBefore(anchors []format.Anchor, pos walstream.Position, limit int) (format.Location, bool) {
 	i := sort.Search(len(anchors), func(i int) bool { return anchors[i].Pre.Compare(pos) >= limit })
 	if i == 0 {
