@@ -29,7 +29,7 @@ type fakeCluster struct {
 	epoch   uint64
 	changed chan struct{}
 	dead    map[string]bool
-	// lost makes every node report that the commits a client has seen were lost in a failover.
+	// If lost is set, waiting for a commit fails on every node, as if a failover had discarded the commit.
 	lost    bool
 	failing error
 }
@@ -42,8 +42,7 @@ type fakeNode struct {
 	front *httptest.Server
 	proxy *Proxy
 	peers *Peers
-	// txid is this node's copy of the fake database, a counter that each write increments. It also serves as
-	// the node's transaction ID. It is guarded by w.mu.
+	// txid is the ID of the last transaction that this node has. It is guarded by w.mu.
 	txid  walstream.TXID
 	moved chan struct{} // closed and replaced when txid is set; guarded by w.mu
 	got   []string      // requests that the application received; guarded by w.mu

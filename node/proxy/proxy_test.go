@@ -64,8 +64,8 @@ func TestReadsDoNotGoBack(t *testing.T) {
 	c.do("n3", "GET", "/", "").want(t, 200, "n3 reads 3")
 }
 
-// If a follower becomes primary during a read, the response must report its database positions as unknown
-// ("*"). On a primary, the application can see a commit before lsnode has assigned it a position.
+// A response normally tells the client which commits it has seen. If the node becomes primary during a read,
+// the proxy cannot be sure of that, and must report "*" for unknown.
 func TestReadWhileNodeBecomesPrimary(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, func(n *fakeNode) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -271,9 +271,8 @@ func TestFailureIsPassedOn(t *testing.T) {
 	}
 }
 
-// After a write, the proxy normally tells the client which commit to expect, so that an up-to-date follower can
-// serve its reads. If the proxy cannot identify that commit, it sends the client's reads to the primary.
-// Followers serve the client again once a later response has identified a commit.
+// If the proxy cannot determine the position of a client's write, it sends that client's reads to the primary.
+// Followers take over again once a later response supplies a position.
 func TestUnknownBookmark(t *testing.T) {
 	w := newFakeCluster(t, Rules{Wait: time.Millisecond}, counter)
 	w.failing = errors.New("the disk is full")
@@ -290,15 +289,15 @@ func TestSync(t *testing.T) {
 	w := newFakeCluster(t, Rules{Sync: true}, counter)
 	c := w.client()
 	c.do("n2", "POST", "/", "").want(t, 200, "n1 wrote 2")
-	// This request commits nothing, so the proxy must not wait for a quorum a second time.
+	// The fake application commits nothing for a DELETE, so this request must not wait for a quorum.
 	c.do("n2", "DELETE", "/", "").want(t, 200, "n1 reads 2")
 	if got := w.node("n1").syncs; got != 1 {
 		t.Errorf("synced %d times", got)
 	}
 }
 
-// Proxy.Settle blocks until the application has finished the write request that it is handling. Once the node
-// is no longer primary, a new write is rejected.
+// Proxy.Settle waits for a write request that is in progress. The test also checks that a former primary
+// rejects new writes.
 func TestSettle(t *testing.T) {
 	began, end := make(chan struct{}), make(chan struct{})
 	w := newFakeCluster(t, Rules{Hold: -1}, func(n *fakeNode) http.HandlerFunc {
@@ -329,7 +328,8 @@ func TestSettle(t *testing.T) {
 	w.client().do("n1", "POST", "/", "").want(t, 503, "It is safe to retry")
 }
 
-// If the primary cannot determine which commits a read has seen, the client's next read goes to the primary too.
+// If the position of a client's read is unknown, its next read goes to the primary. A follower might return
+// older data than the client has already seen.
 func TestReadWithUnknownPositionDoesNotGoBack(t *testing.T) {
 	w := newFakeCluster(t, Rules{}, counter)
 	w.failing = errors.New("disk full")
