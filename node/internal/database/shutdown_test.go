@@ -42,9 +42,8 @@ func cleanlyStopped(t *testing.T) (s *testNode, last walstream.Position, early s
 	return s, last, early
 }
 
-// A file that is copied over the database after a clean shutdown is not mistaken for new commits, whatever the
-// change counters in its header say. The shutdown logged every commit and made the database read-only, so no
-// application can have added any.
+// If a file is copied over the database after a clean shutdown, the node must not accept its content as new
+// writes. The shutdown left the database read-only, so no application can have written to it.
 func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for name, put := range map[string]func(t *testing.T, s *testNode, early string){
@@ -81,9 +80,8 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 			if got := s.d.TXLog.Last("app"); got != last {
 				t.Errorf("the log stands at %s, not at %s", got, last)
 			}
-			// Check that the node saved the file that was copied over its database. The exception is the
-			// unmodified old backup, which has only rows 1 and 2. The log already has those rows, so there is
-			// nothing to save.
+			// The node must save a copy of the file that overwrote its database. That is unnecessary for the
+			// file with only rows 1 and 2, which is just an earlier state of the database.
 			if want != "1 2" {
 				if _, copied := s.quarantineEntry(); dbtest.Rows(t, copied) != want {
 					t.Errorf("it has kept %q, not %q", dbtest.Rows(t, copied), want)
@@ -93,8 +91,8 @@ func TestWrittenOverAfterAnOrderlyStop(t *testing.T) {
 	}
 }
 
-// An operator makes a stopped node's file writable with "lsnode release", and an application then writes to it.
-// When the node becomes primary again, it logs those writes, even if they include a VACUUM.
+// An operator can make a stopped node's database writable with "lsnode release". If the node later becomes
+// primary again, it must keep and replicate the changes made in the meantime.
 func TestReleasedAfterAnOrderlyStop(t *testing.T) {
 	t.Parallel()
 	for _, do := range []string{"INSERT INTO t VALUES(4)", "INSERT INTO t VALUES(4); DROP TABLE u; VACUUM"} {

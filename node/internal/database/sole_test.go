@@ -40,8 +40,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 			s.spoil(script)
 			s.until("the loss", func() bool { return s.status().State == api.StateRefused })
 			s.until("capture", func() bool { return s.status().State == api.StatePrimary })
-			// The application still has the removed or emptied WAL open. When it exits, it must not checkpoint
-			// that WAL into the restored database.
+			// The application's connection still uses the lost WAL. The checks below verify that closing it
+			// does not corrupt the recovered database.
 			app.Quit()
 			if last := s.d.TXLog.Last("app"); last != before || s.status().Warning != "" {
 				t.Errorf("the log went from %s to %s: %+v", before, last, s.status())
@@ -54,8 +54,8 @@ func TestSoleVoterRestoresLostWAL(t *testing.T) {
 	}
 }
 
-// If a sole voter's file is replaced or reverts to an older state while lsnode is stopped, the node accepts
-// the file. The status warning names the rollback command that undoes this.
+// In a cluster with one voter, a database file that was replaced or reverted while lsnode was stopped is
+// replicated as it is. The status must warn about that, and name the command that undoes the change.
 func TestSoleVoterWarnsOfAnotherFile(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ script, warning, rows string }{

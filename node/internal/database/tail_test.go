@@ -8,10 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// TestLastCommitsOfATermAreLogged checks what happens to a commit that slips in after the primary's lease
-// expires, before the database becomes read-only. Normally the node logs it while stepping down, so that the
-// next election takes it into account. If an election for a newer epoch has already reached the node, it must
-// not log the commit.
+// TestLastCommitsOfATermAreLogged checks that a primary whose lease has expired adds its last commits to the
+// transaction log, so that the next election counts them. If it has already joined that election, its log must
+// not change.
 func TestLastCommitsOfATermAreLogged(t *testing.T) {
 	t.Parallel()
 	for _, promised := range []bool{false, true} {

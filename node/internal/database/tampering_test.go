@@ -168,8 +168,8 @@ func TestFileBesideTheWALOfTheCopy(t *testing.T) {
 	s.wantQuarantined("1 2 3 4 78")
 }
 
-// Another database is copied over a replica whose page 1 is in the WAL, so the header that readers see is
-// unchanged. The follower still detects the overwrite and restores the replica.
+// A follower must notice when another database is copied over its replica, even if the replica's WAL hides the
+// new header. It must then restore the replica.
 func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -196,8 +196,8 @@ func TestOtherDatabaseWrittenOverACopyInUse(t *testing.T) {
 	}
 }
 
-// If a page's newest version is in the WAL and an older version is written into the main file, readers must
-// not see the older version after the WAL restarts.
+// If another program writes an old version of a page into a replica's database file, the follower must repair
+// it. This applies even while a newer version in the WAL hides the damage.
 func TestOlderPageBelowTheWAL(t *testing.T) {
 	t.Parallel()
 	primary, s, app, stop := followed(t)
@@ -263,8 +263,8 @@ func TestCandidateLooksAtItsPlace(t *testing.T) {
 			t.Parallel()
 			_, s, _, stop := followed(t)
 			stop()
-			// The follower may have stopped before it opened the database file. Call Fence to be sure that the
-			// file is open.
+			// The test needs the database to be open. Fence, which makes it read-only, opens it as a side
+			// effect.
 			dbtest.Must(t, s.d.Fence(t.Context()))
 			how.do(t, s)
 			repair, err := s.settle(timelineOf(), true)
@@ -328,9 +328,8 @@ func TestOverwrittenCopyIsNotShipped(t *testing.T) {
 }
 
 // TestTablesMadeBeforeTheCopy covers an application that creates its database on a follower before the replica
-// arrives. If all tables are empty, the follower replaces that database with the replica. Rows in a migration
-// table, such as django_migrations, do not count. If there are other rows, the follower reports an error and
-// leaves the file alone.
+// arrives. The follower may overwrite that database only if it holds no data, apart from records of schema
+// migrations.
 func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	t.Parallel()
 	for _, made := range []struct {
@@ -368,8 +367,8 @@ func TestTablesMadeBeforeTheCopy(t *testing.T) {
 	}
 }
 
-// With --replace, a follower renames an application's file to make room for the replica. An application that
-// still has that file open gets an error, instead of making writes that are never replicated.
+// With the --replace flag, a follower renames an existing database that is in the way of its replica. An
+// application that still has that database open must get an error when it writes.
 func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)
@@ -393,8 +392,8 @@ func TestFilePutAsideIsClosedToWriters(t *testing.T) {
 	dbtest.WantRows(t, s.path, "1 2 3")
 }
 
-// A new primary that lacks a database fetches it from the only node that has it. That other node then becomes
-// a follower without quarantining anything.
+// A new primary that lacks a database must fetch it from the previous primary. The previous primary must then
+// follow without treating any of its commits as lost.
 func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	first, second := newTestNode(t), newTestNode(t)
@@ -412,9 +411,8 @@ func TestPrimaryGetsTheOnlyCopy(t *testing.T) {
 	defer stop()
 	dbtest.SQLite(t, second.path, "INSERT INTO t VALUES(3)")
 	goal := second.reach(2)
-	// Record in the cluster's history that the second node became primary in epoch 2. Such a record normally
-	// lists that node's position in each database. Here it lists none, because the node did not have the
-	// database yet.
+	// Add epoch 2 to the cluster's history. It has no starting position, because its primary did not have the
+	// database when it was elected.
 	line.Terms = append(line.Terms, state.Term{Epoch: 2, Node: "n2"})
 	first.follow(second, 2, line, goal)
 	dbtest.WantRows(t, first.path, "1 2 3")
@@ -441,9 +439,10 @@ func TestCopyBecomesUnreadable(t *testing.T) {
 	}
 }
 
-// A placeholder is an empty read-only database at the replica's path. It prevents applications from creating
-// their own database there. Once the replica replaces it, connections to the placeholder get an error, so they
-// cannot keep reading an empty database. OpenIfExists removes a placeholder.
+// Until its replica arrives, a follower reserves the path with an empty read-only database. Applications must
+// be unable to write to this placeholder, or to keep reading it once the replica is there.
+//
+// The test also checks that OpenIfExists removes a placeholder.
 func TestPlaceIsHeldForTheCopy(t *testing.T) {
 	t.Parallel()
 	primary, _, _, stop := followed(t)

@@ -43,8 +43,8 @@ func TestLapseEndsNoCapture(t *testing.T) {
 	s.reach(before + 2)
 }
 
-// An application can commit just after the lease expires, before the database is made read-only. If the lease
-// is then renewed and a switchover follows immediately, the switchover includes that commit.
+// The database stays writable for a moment after the primary's lease expires. If the lease is renewed and a
+// switchover follows, a commit from that moment must not be lost.
 func TestHandoverAfterLapse(t *testing.T) {
 	t.Parallel()
 	s, before, renew := lapse(t)

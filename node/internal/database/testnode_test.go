@@ -132,9 +132,8 @@ func (s *testNode) leadAs(term *Session) (stop func()) {
 	return stop
 }
 
-// begin runs the node as primary in the background, and returns without waiting until the database is writable.
-// The cancel function ends the term. The ended function waits until the term has ended, for any reason, and
-// returns its error.
+// begin runs the node as primary in the background, without waiting until the database is writable. The first
+// returned function stops it. The second waits until it has stopped, and returns its error.
 func (s *testNode) begin(term *Session) (cancel func(), ended func() error) {
 	s.t.Helper()
 	broker, err := stream.NewBroker(stream.BrokerConfig{})

@@ -10,9 +10,8 @@ import (
 )
 
 // TestLoggedTailOfAReplacedFileIsKept deletes a former primary's database file while the node still has it
-// open. If the last commits have not reached a quorum, the node must save a copy of the deleted file. The
-// transaction log is not enough: it holds no complete database, and it is reset when the node downloads a new
-// replica.
+// open. If the last commits have not reached a quorum, the node must save a copy of the file, so that an
+// operator can recover them.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -35,8 +34,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 				return
 			}
 			entry, copied := s.quarantineEntry()
-			// Two commits may be lost, but the node cannot know yet whether another node received them. It
-			// reports the smallest nonzero count, 1, and marks the count as inexact.
+			// The node cannot know how many of its last two commits reached another node. It reports 1 as an
+			// estimate, and marks the number as inexact.
 			if entry.Commits() != 1 || entry.Exact || entry.Uncaptured != 0 || entry.From != s.at(2).String() {
 				t.Errorf("kept %+v", entry)
 			}
@@ -45,9 +44,8 @@ func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	}
 }
 
-// TestLostTailIsTold checks that a node reports the loss of unreplicated commits if its database file was
-// deleted while lsnode was stopped. In a second case, the node had saved a copy of the file before it stopped.
-// Nothing is lost then, so it must not report a loss.
+// TestLostTailIsTold checks that a node reports lost commits if its database file is deleted before they are
+// replicated. It must not report a loss if it saved a copy of the file in time.
 func TestLostTailIsTold(t *testing.T) {
 	t.Parallel()
 	for _, kept := range []bool{false, true} {

@@ -10,9 +10,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// If an application writes to a replica that awaits repair, its commits are quarantined before the repair. Such
-// writes are possible after "lsnode release" makes the file writable, or after the application re-creates the
-// file.
+// An application may write to a replica that is about to be overwritten, for example after "lsnode release"
+// makes it writable. The node must first save those writes for the operator.
 func TestWritesToAnUnrepairedCopyAreKept(t *testing.T) {
 	t.Parallel()
 	for how, open := range map[string]func(*testNode){

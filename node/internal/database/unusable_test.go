@@ -11,9 +11,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// unusableFiles lists ways to damage a database's files so that the usual fence, a read-only mark committed
-// through the WAL, fails or does not reach every connection. In the scripts, $1 is the database and $2 is a
-// valid backup. The field kept is true if a commit that exists only in the WAL must end up in quarantine.
+// unusableFiles lists shell scripts that damage a database's files, making it hard for lsnode to block writes.
+// In the scripts, $1 is the database and $2 is a valid backup.
+//
+// The kept field is true if an unreplicated commit must still be saved despite the damage.
 //
 // The scripts run in other processes, because closing a descriptor in this one would drop SQLite's locks.
 var unusableFiles = []struct {
@@ -65,9 +66,8 @@ func (s *testNode) quarantined(row string) bool {
 	return false
 }
 
-// A deposed primary blocks writes to its database even if the files are damaged. It quarantines the commit that
-// it has not logged, if that commit is still readable. It then follows the next primary without a restart,
-// while the application keeps its old connection.
+// A former primary must block writes to its database even if the files are damaged. It must save unreplicated
+// commits that are still readable, and then follow the new primary without a restart.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
 	for _, c := range unusableFiles {
@@ -95,8 +95,8 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// A restarted node can block an application's writes even if the WAL was removed. The application's connection
-// predates the restart and keeps using the old wal-index.
+// After a restart, a node must be able to block writes from an application that stayed connected, even if the
+// WAL was deleted.
 func TestFenceUnusableFilesAfterRestart(t *testing.T) {
 	t.Parallel()
 	s, app := deposed(t)

@@ -68,8 +68,8 @@ func (s *Set) unregistered(name string) bool {
 	return s.Cluster.State().IsUnregistered(name) || s.Registry.Detached(name)
 }
 
-// ClusterDatabases returns the names of the databases that this node replicates, taken from its log and its
-// view of the cluster state. It omits databases that are unregistered or that the configuration excludes.
+// ClusterDatabases returns the names of the databases that this node replicates. A database counts if it is in
+// the cluster state or the local transaction log, unless it was unregistered or the configuration excludes it.
 func (s *Set) ClusterDatabases() map[string]bool {
 	all := map[string]bool{}
 	if s.Config.Witness {
@@ -177,9 +177,11 @@ func (s *Set) Fence(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Drop closes a database that is no longer replicated, records it as unregistered on this node, and removes it
-// from the set. If the database has a log, Drop first makes it read-only. Failures are only logged. No follower
-// or primary may still be using the database.
+// Drop closes a database that is no longer replicated, removes it from the set, and records the removal on
+// disk. Failures are only logged. No follower or primary may still be using the database.
+//
+// A database that was ever replicated is left read-only, so that applications cannot make unreplicated writes
+// unnoticed.
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()

@@ -22,11 +22,10 @@ func (s *Set) ArchivedName(name string) string {
 	return cmp.Or(s.Registry.File(name), s.FileName(name))
 }
 
-// NameFiles fills in the database file names that earlier lsnode versions did not store in the cluster state.
-// Without a stored name, other nodes call their replica NAME.db. NameFiles therefore publishes the names of
-// files in the watched directory that do not end in ".db".
+// NameFiles adds database file names, such as app.sqlite, to the cluster state where older lsnode versions left
+// them out. Without that information, other nodes would name their replica app.db.
 //
-// It also warns about local replicas whose file name differs from the stored one. It runs until ctx is done.
+// It also warns if a local replica has the wrong file name. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {
 	// tried maps a database to the node that was primary at the last attempt to publish its file name.
 	tried, warned := map[string]string{}, map[string]bool{}
@@ -47,8 +46,8 @@ func (s *Set) NameFiles(ctx context.Context) error {
 			if s.Registry.File(name) != "" || tried[name] == primary || filepath.Ext(at) == ".db" || !s.Registry.Found(name) {
 				continue
 			}
-			// Try to store the file name in the cluster state only once, until the primary changes. Older
-			// lsnode versions discard the name, so immediate retries could go on forever.
+			// Try only once per primary. An older lsnode version does not store file names, so retries could go
+			// on forever.
 			tried[name] = primary
 			if err := s.Cluster.NameFile(ctx, name, s.FileName(name)); err != nil && ctx.Err() == nil {
 				s.Shared.Logger.Warn("cannot publish a database's file name to the cluster", "database", name, "path", at,

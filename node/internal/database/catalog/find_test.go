@@ -85,7 +85,8 @@ func TestWatchedFolderDisappears(t *testing.T) {
 			go func() {
 				done <- watchDirectory(ctx, dir, func() []string {
 					_ = r.Scan()
-					if scans++; scans == 2 { // the second scan follows the watch on the subdirectory
+					// By the second scan, the subdirectory is being watched.
+					if scans++; scans == 2 {
 						close(watching)
 					}
 					return r.ScannedDirs()

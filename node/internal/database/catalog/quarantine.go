@@ -12,9 +12,10 @@ import (
 // quarantinePollInterval is how often to check the quarantine directory for changes.
 const quarantinePollInterval = time.Second
 
-// CountQuarantined initializes the number of quarantined commits in each database's status. It first removes
-// incomplete quarantine entries left by a crash. A database with quarantined commits is added to the [Set] if
-// necessary. Databases that were removed from replication are skipped.
+// CountQuarantined counts the commits that were lost in failovers and saved on this node, and shows the number
+// in each database's status. It skips databases that are no longer replicated.
+//
+// It first deletes saved entries that a crash left incomplete.
 func (s *Set) CountQuarantined() error {
 	if err := s.Shared.Quarantine.Sweep(); err != nil {
 		return fmt.Errorf("remove incomplete quarantine entries: %w", err)

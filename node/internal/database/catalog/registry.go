@@ -24,8 +24,8 @@ const registryVersion = 1
 // Registry maps this node's databases to their paths. It persists the paths that it chose for replicas, so
 // that a restart with different flags still finds them. It is safe for concurrent use.
 type Registry struct {
-	// File returns the file name that the cluster state records for a database, or "" if there is none. Set it
-	// before use.
+	// File looks up a database's file name in the cluster state, and returns "" if there is none. Assign this
+	// field before using the Registry.
 	File func(name string) string
 
 	file        string                         // DATA-DIR/databases.json
@@ -51,9 +51,10 @@ type Registry struct {
 	// by mu.
 	refused map[string]string
 	folders []string // guarded by mu; directories visited by the last scan
-	unsaved bool     // guarded by mu; a scan failed to persist the paths that it found, so the next scan retries
-	// Notified when a database is configured, registered, discovered or forgotten. Also notified when a
-	// discovered file disappears from or returns to the watched directory.
+	// True if saving newly discovered database paths to disk failed and must be retried. Guarded by mu.
+	unsaved bool
+	// Notified when a database is added or removed, or when a directory scan finds that a database file has
+	// disappeared or returned.
 	changed notify.Notifier
 }
 
@@ -63,8 +64,8 @@ type registryFile struct {
 	Paths   map[string]string `json:"paths"`
 	// Registered holds the databases registered at run time. Older versions ignore this field.
 	Registered map[string]string `json:"registered,omitempty"`
-	// Unregistered lists the databases that were unregistered and closed here. Their files are left alone, even
-	// at startup before the cluster state is known. Older versions ignore this field.
+	// Names of the databases that this node has stopped replicating. lsnode does not open their files, even at
+	// startup. Older versions ignore this field.
 	Unregistered []string `json:"unregistered,omitempty"`
 }
 
@@ -134,8 +135,8 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 		case path != d.Path && config.FileIdentity(path) != config.FileIdentity(d.Path):
 			moved = append(moved, d.Name)
 		default:
-			// The database already uses this file. Store the configured path, which may be another name for the
-			// file, such as a symbolic link.
+			// The configuration names the same file as before, though perhaps by another path, such as a
+			// symbolic link. Use the configured path from now on.
 			r.flags[d.Name] = d.Path
 		}
 	}
@@ -151,9 +152,8 @@ func (r *Registry) Declare(databases []config.Database) (added, moved, gone []st
 	return added, moved, gone, errors.Join(errs...)
 }
 
-// ownerLocked checks whether the file at path is already in use under a different database name. It returns
-// that name and its path, or empty strings if there is none. It ignores paths that the node merely remembers
-// from earlier use.
+// ownerLocked returns the name and path of another database that uses the file at path, or empty strings if
+// there is none. It considers only databases that were configured, registered or found by a directory scan.
 func (r *Registry) ownerLocked(name, path string) (other, at string) {
 	id := config.FileIdentity(path)
 	for _, known := range []map[string]string{r.flags, r.added, r.found} {
@@ -213,12 +213,10 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 	return path, nil
 }
 
-// Misnamed reports whether a replica's file name differs from the one that the cluster state records for the
-// database. This happens because earlier versions named every replica NAME.db. Misnamed also returns the
-// current path and the correct one.
+// Misnamed reports whether a replica has the wrong file name, such as app.db where the cluster uses app.sqlite.
+// Older lsnode versions created such replicas. It also returns the current path and the correct one.
 //
-// Only replicas in their default directory can be misnamed. A path that the operator configured or registered
-// always counts as correct.
+// A path that the operator chose always counts as correct.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -289,8 +287,8 @@ func (r *Registry) Register(name, path string) error {
 	}
 	for i, known := range []map[string]string{r.remembered, r.flags, r.added, r.found} {
 		for other, at := range known {
-			// Index 0 is r.remembered, which holds the paths that this node used in the past. Such a path does
-			// not prevent registering the same database at a new path.
+			// A database may be registered at a new path if its old path is only in r.remembered, the first map
+			// in the loop.
 			moved := i == 0 && other == name
 			if (other == name) != (at == path) && !moved {
 				return fmt.Errorf("%w: database %s is at %s", api.ErrRefused, other, at)
@@ -347,8 +345,8 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Two files can map to the same database name, such as app.db and app.sqlite. The first one in the list
-	// wins. Put the file that had the name before in front, so that a newcomer cannot take it over.
+	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one wins. Sort
+	// files that are already known first, so that a new file cannot take over a name.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
@@ -374,15 +372,14 @@ func (r *Registry) Scan() error {
 	return err
 }
 
-// ScannedDirs returns the directories visited by the last scan that could read the watched directory.
+// ScannedDirs returns the directories in which [Registry.Scan] last searched for databases.
 func (r *Registry) ScannedDirs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.folders
 }
 
-// rankLocked returns a sort key that decides between files competing for one database name. The file that this
-// node remembers under that name gets 0 and sorts first; any other file gets 1.
+// rankLocked returns a sort key that puts known database files before new ones.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0

@@ -236,8 +236,8 @@ func TestRegistryRefusesWhatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-// A new replica gets the file name that the cluster has recorded for the database. Older lsnode versions may
-// have chosen a different name. An existing replica stays under that name until an operator renames the file.
+// A new replica must get the file name that is recorded in the cluster state. A replica that an older lsnode
+// version named differently keeps its name until an operator renames it.
 func TestFilesAreCalledAlike(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	old, right := filepath.Join(cfg.DBDir, "app.db"), filepath.Join(cfg.DBDir, "app.sqlite3")
@@ -271,7 +271,8 @@ func TestFilesAreCalledAlike(t *testing.T) {
 	}
 }
 
-// A name is not vacant once a new file has taken it over from an unregistered database.
+// Suppose that app.db is unregistered and then renamed to app.sqlite. The registry must report that a file
+// exists for the database "app".
 func TestNameTakenOverIsNotVacant(t *testing.T) {
 	dir := t.TempDir()
 	r := registryAt(t, config.Config{DataDir: t.TempDir(), DBDir: dir})
@@ -285,7 +286,8 @@ func TestNameTakenOverIsNotVacant(t *testing.T) {
 	}
 }
 
-// If a scan cannot persist the path of a new file, it still announces the file, and the next scan persists it.
+// If Registry.Scan finds a new database file but cannot save its path to disk, it must still notify its
+// listeners. The next scan must save the path.
 func TestScanRetriesStore(t *testing.T) {
 	cfg := config.Config{DataDir: t.TempDir(), DBDir: t.TempDir()}
 	r, path := registryAt(t, cfg), filepath.Join(cfg.DBDir, "app.sqlite")

@@ -60,7 +60,7 @@ func (s *Set) CreatePlaceholders() {
 		if err == nil {
 			err = d.CreatePlaceholder()
 		}
-		// The empty database only reserves the path, so replication can proceed without it.
+		// Only log the error, because replication works without a placeholder file.
 		if err != nil {
 			s.Shared.Logger.Warn("cannot create a placeholder; "+
 				"an application could create its own database at the replica's path", "database", name,

@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/ownership"
 )
 
-// Status returns the status of each database in the set, followed by the rejected entries of the watched
-// directory.
+// Status returns the status of each database in the set. It then lists the files and directories that were
+// found by scanning but cannot be replicated.
 func (s *Set) Status(now time.Time) (all []api.Database) {
 	advisor := ownership.New(s.Config.DataDir)
 	for _, d := range s.All() {
@@ -31,8 +31,8 @@ func (s *Set) Status(now time.Time) (all []api.Database) {
 // are not expected to become writable, such as one whose file lsnode cannot replicate.
 func (s *Set) Writable() bool { return s.lastPending() == "" }
 
-// lastPending returns a database that the primary has yet to make writable, or "" if there is none. It picks
-// the last one in name order, because that one usually takes longest and so is the best one to poll.
+// lastPending returns a database that the primary has yet to make writable, or "" if there is none. It searches
+// backward, because databases are opened roughly in name order.
 func (s *Set) lastPending() string {
 	for _, name := range slices.Backward(s.Names()) {
 		if s.isPending(name) {

@@ -38,10 +38,11 @@ func pollDirectory(ctx context.Context, changed func() []string) error {
 	}
 }
 
-// watchDirectory calls the changed callback when database files in dir are created, moved, closed after writing
-// or removed. The callback returns the directories to watch, including dir. watchDirectory runs until ctx is
-// done. If no inotify instance is available, or no watch is left for a subdirectory, it falls back to polling.
-// It also does so if dir is removed. It returns other inotify errors.
+// watchDirectory runs the callback whenever the database files in dir may have appeared or disappeared, until
+// ctx is done. The callback returns all directories to watch, including dir.
+//
+// It uses inotify, but falls back to polling if inotify instances or subdirectory watches run out, or if dir is
+// removed.
 func watchDirectory(ctx context.Context, dir string, changed func() []string) (err error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if errors.Is(err, unix.EMFILE) { // no inotify instance is available
@@ -64,7 +65,8 @@ func watchDirectory(ctx context.Context, dir string, changed func() []string) (e
 	buf := make([]byte, 64<<10)
 	for {
 		began := time.Now()
-		// needsScan may have cleared the record of watches. If dir itself is gone, only polling can see it return.
+		// Renew the watch on dir if necessary. If that fails, for example because dir is gone, switch to
+		// polling.
 		if w.add([]string{dir}) != nil {
 			return pollDirectory(ctx, changed)
 		}
@@ -129,8 +131,8 @@ func (w *folderWatch) needsScan(events []byte) (rescan bool) {
 			return true
 		}
 		name, _, _ := bytes.Cut(events[unix.SizeofInotifyEvent:end], []byte{0})
-		// If a directory was removed or renamed, a new directory at its path needs a new watch. Clear the record,
-		// so that the next scan adds all watches again. After a queue overflow, such an event may have been lost.
+		// A directory was removed or renamed, or inotify dropped events. Forget which directories are watched,
+		// so that the next scan adds all watches again.
 		const renamedDir = unix.IN_ISDIR | unix.IN_MOVED_FROM
 		if mask&(unix.IN_IGNORED|unix.IN_Q_OVERFLOW) != 0 || mask&renamedDir == renamedDir {
 			clear(w.watched)

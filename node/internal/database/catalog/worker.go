@@ -31,8 +31,8 @@ const inUse = time.Minute
 func InUseFirst(names []string, last func(name string) (walstream.Header, bool), now time.Time) []string {
 	var used, idle []string
 	for _, name := range names {
-		// Count only application commits as activity. Such a commit carries pages (KindPages) and records where
-		// it was in the WAL (h.Place). No log record that lsnode itself creates has both properties.
+		// A database counts as in use only if its last transaction came from an application. Only those
+		// transactions have both pages and a place in the WAL.
 		if h, _ := last(name); h.Kind == walstream.KindPages && h.Place != (walstream.Place{}) && now.Sub(h.Time) < inUse {
 			used = append(used, name)
 		} else {
@@ -42,9 +42,10 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops replicating every database that is not listed in names, which must be sorted. It stops the
-// goroutine of each such database, calls the forget callback, and closes the database. It also closes databases
-// that were removed from replication and have no goroutine to stop.
+// KeepOnly stops replicating and closes each running database that is not in names, which must be sorted. It
+// calls the forget callback for each one.
+//
+// It also closes databases that the cluster has unregistered, even if their replication never started.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -58,11 +59,8 @@ func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*
 	s.dropUnregistered(ctx, workers)
 }
 
-// dropUnregistered closes databases that the cluster no longer replicates, and removes them from s. It handles
-// those that have no follower or primary goroutine running on this node.
-//
-// Such a database exists if it was removed from replication while this node was down. The node may also have
-// found it in the transaction log before learning the cluster state.
+// dropUnregistered closes the databases that the cluster no longer replicates, skipping those that have a
+// running worker. For example, a database may have been unregistered while this node was down.
 func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) {
 	for _, name := range s.Cluster.State().Unregistered {
 		if workers[name] != nil || ctx.Err() != nil || s.Known(name) == nil &&
@@ -78,16 +76,16 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 	}
 }
 
-// Reregistered returns the databases that were removed from replication and then added back. The cluster lists
-// them as replicated again, but this node still has them marked as removed.
+// Reregistered returns the databases that were added back to the cluster, but that this node has not resumed
+// replicating yet.
 func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Detached(name) })
 }
 
-// Reclaim lets replication resume for databases that were removed from replication and then added back. This
-// node marked them as removed on its disk, and Reclaim clears those marks. The cluster state must be up to
-// date.
+// Reclaim lets this node resume replicating databases that were removed from the cluster and then added back.
+//
+// The cluster state must be current. A stale state could still list a database that was removed.
 func (s *Set) Reclaim() {
 	for _, name := range s.Reregistered() {
 		if err := s.Registry.Reattach(name); err != nil {

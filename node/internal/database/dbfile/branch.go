@@ -13,12 +13,12 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint collects the data needed to undo commits that the cluster lacks, so that an operator can see what
-// they changed. It returns the numbers of the changed pages, and their old content if the transaction log still
-// has it.
+// branchPoint finds the pages that were changed by commits lost in a failover, and their old content if the
+// transaction log still has it. An operator can use them to compare the database before and after those
+// commits.
 //
-// The caller passes the position before those commits, the log's newest position, and a snapshot of the
-// database that includes the commits.
+// The caller passes the position before the commits, the log's newest position, and a snapshot that includes
+// the commits.
 func (d *Database) branchPoint(ctx context.Context, from, last walstream.Position,
 	snapshot *sqlitedb.Snapshot) (quarantine.Branch, error) {
 	changed := map[uint32]bool{}
@@ -35,9 +35,8 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 			}
 		}
 	}
-	// The database file may also have commits that never reached the transaction log. To find the pages that
-	// they changed, compare the file's pages with the stored page checksums. If those checksums are out of
-	// date, assume that any page may have changed.
+	// Find the pages changed by commits that never reached the transaction log. That requires page checksums as
+	// of the end of the log. Without them, assume that any page may have changed.
 	known := d.Table.Checksum() == last.Checksum
 	if known {
 		found, err := d.scan(ctx, snapshot)
@@ -64,8 +63,8 @@ func (d *Database) branchPoint(ctx context.Context, from, last walstream.Positio
 	return b, nil
 }
 
-// omitUnchanged filters old page versions, to avoid saving duplicates of pages that a newer snapshot of the
-// database already holds. It skips the comparison for pages that are known to have changed, and keeps them.
+// omitUnchanged drops the pages whose content is the same in the snapshot. Pages that are listed as changed are
+// kept without a comparison.
 func omitUnchanged(pages walstream.Pages, changed map[uint32]bool, snapshot *sqlitedb.Snapshot) walstream.Pages {
 	return func(yield func(walstream.Page, error) bool) {
 		buf := make([]byte, snapshot.PageSize())

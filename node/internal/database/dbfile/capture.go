@@ -111,20 +111,18 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	// Sole is set if no other node can become primary. A local file that differs from the log is then normally
-	// accepted as the database's content.
+	// Sole is true if no other node can become primary. This node then carries on even if another program has
+	// changed its database file.
 	Sole bool
 }
 
-// Resume starts copying application commits from SQLite's WAL into lsnode's transaction log. The caller passes
-// the header of the log's newest record, and copying continues from there.
+// Resume starts copying application commits from SQLite's WAL into the transaction log, after the given log
+// record. The database file must already contain every logged commit.
 //
-// If the WAL does not continue from that record, commits may have been missed. Resume then checks every page of
-// the database and replicates the changed pages as one transaction. This relies on the file already containing
-// every logged commit, which a node ensures before it becomes primary.
+// If the WAL does not continue from that record, Resume compares all pages and replicates the differences as
+// one transaction.
 //
-// A program may also have changed pages without using SQLite. Depending on [reconcile.DecidePrimary], Resume
-// ignores those changes as damage, replicates them, or returns [ErrDisplaced].
+// It returns [ErrDisplaced] if the file was changed outside SQLite and this node should step down.
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

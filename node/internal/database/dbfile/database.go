@@ -70,10 +70,8 @@ type Shared struct {
 	openCount atomic.Int64 // number of open databases
 }
 
-// idleStagger spreads out the checkpoints of idle replicas. After a failover, the new primary sends a
-// transaction for every database, so all replicas would become due for a checkpoint together and slow the
-// failover down. Each database therefore waits an extra idleStagger for every database that was already open
-// when it was opened.
+// idleStagger is the delay between the idle checkpoints of successive databases. Without it, all replicas would
+// checkpoint together after a failover and slow it down.
 const idleStagger = 10 * time.Millisecond
 
 // Database is the local state of one database: its file, its table of page checksums, and the metadata that
@@ -88,7 +86,7 @@ type Database struct {
 	lastPolled walstream.Position // end of the log at the last call of RecentlyActive
 	lastActive time.Time          // when RecentlyActive last saw that the end of the log had moved
 
-	// content is locked while a follower changes the file's content, while the file is opened or closed, and
+	// This mutex is held while a follower changes the database file, while the file is opened or closed, and
 	// while a snapshot starts.
 	content sync.Mutex
 	// opened is non-nil while the database is open, and is used to stop its background checkpoint goroutine.
@@ -112,8 +110,8 @@ type Database struct {
 
 	writable atomic.Bool               // Set while this process, as primary, lets applications write to the file.
 	OpenedAt atomic.Pointer[time.Time] // When this process last made the database writable; nil if it never has.
-	// ClosedAt is the [Clock] time at which the database last changed from read-only ("closed") to writable. It
-	// is 0 before the first such change. Resuming writes after a canceled switchover does not update it.
+	// ClosedAt is the last [Clock] time at which the database was known to be read-only before this node
+	// allowed writes, or 0. A canceled switchover does not update it.
 	ClosedAt atomic.Int64
 	// handover describes the last switchover (planned change of primary) away from this node, or is nil.
 	// [Database.Unfence] clears it when it makes the read-only file writable again.
@@ -126,13 +124,14 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// replacement is non-nil while this node blocks writes to any new file that appears at the database's path.
-	// A current or former primary does so after another program has removed, replaced or damaged the database's
-	// files. Only the goroutine that runs this database as follower or primary accesses the field.
+	// Non-nil while this node guards the database's path after the file was removed, replaced or damaged.
+	// Writes to a new file there are blocked, because they would not be replicated.
+	//
+	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
-	// lostWAL means that the cluster's only voter has lost this database's WAL and has not restored the commits
-	// in it. The flag triggers a warning that commits may have been dropped. It is cleared once the primary
-	// reads new commits again. Only the primary's goroutine for this database accesses it.
+	// lostWAL is true if the cluster's only voter lost this database's WAL and may be missing commits. It
+	// triggers a warning, and is cleared when replication resumes. Only the primary's goroutine for this
+	// database accesses it.
 	lostWAL bool
 
 	Parts
@@ -164,14 +163,14 @@ type opened struct {
 	done chan struct{}      // closed when the goroutine has exited
 }
 
-// Open opens the database file, its page checksums, and this node's metadata about the file. It brings the
-// checksums up to date from the transaction log if possible. It does nothing if the database is already open.
+// Open opens the database file, its page checksums, and this node's metadata about the file. It updates the
+// checksums from the transaction log if possible. It does nothing if the database is already open.
 //
-// Open returns [ErrAbsent] if the file is missing, or if it is just a placeholder that lsnode created to
-// reserve the path.
+// It returns [ErrAbsent] if there is no database at the path. A placeholder file, which lsnode creates to
+// reserve the path, does not count as a database.
 //
-// If convert is true, Open may switch the file to WAL mode, and it deletes a placeholder. If convert is false,
-// Open treats an empty file as missing.
+// The boolean argument allows Open to prepare the path for writing: to switch the file to WAL mode, or delete a
+// placeholder. If it is false, an empty file counts as missing.
 func (d *Database) Open(ctx context.Context, convert bool) (err error) {
 	d.content.Lock()
 	defer d.content.Unlock()
@@ -281,8 +280,8 @@ func (d *Database) closeFiles(ctx context.Context) error {
 	d.updateMetricsLocked()
 	d.reportedStats.replica = apply.Stats{}
 	var err error
-	// Another program may have copied a file over the replica since the follower last checked. Record any such
-	// overwrite before closing, so that the foreign data is not later mistaken for damage and discarded.
+	// If another program has copied a file over the replica, note that on disk. Otherwise the next start could
+	// mistake the file for a damaged replica, and overwrite someone's data without saving it.
 	if d.Replica.Overwritten() {
 		err = d.noteOverwritten(ctx)
 	}
@@ -307,14 +306,12 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
 // progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// Another program may have replaced the open file with a new one. A primary, or a node that is still stepping
-// down as primary, makes the new file read-only too. A follower leaves the new file for [Database.Settle] to
-// handle.
+// If another program has replaced the file on a primary, Fence blocks writes to the new file too. On a
+// follower, the new file is left for [Database.Settle] to repair.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
-		// If the database is too damaged to be made read-only, fenceOnce blocks all clients by invalidating the
-		// wal-index, and returns ErrRevoked. This node's own open files are then unusable too. Try again: the
-		// next call reopens the database.
+		// ErrRevoked means that all connections, including this node's own, were locked out by invalidating the
+		// wal-index. The next attempt recovers the files and reopens the database.
 		if err = d.fenceOnce(ctx); !errors.Is(err, sqlitefile.ErrRevoked) {
 			break
 		}
@@ -324,9 +321,10 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
-		// This primary's WAL or wal-index is unusable. Recovery is slow, and would delay the next primary,
-		// which cannot start until writes stop here. So only lock writers out now, and recover later. The
-		// database stays registered with the watchdog process until that recovery.
+		// The WAL or wal-index is unusable. Only lock writers out for now, because repairing the files is slow
+		// and the next primary is waiting.
+		//
+		// The database is not durably read-only yet, so the watchdog process must keep watching it.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -351,9 +349,8 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 
 // openAndFence opens the database file and makes it read-only.
 //
-// A replicated database that is still writable may have commits that are missing from the transaction log.
-// openAndFence notes this possibility on disk before it makes the file read-only. After a crash, the file is
-// then not mistaken for an unmodified replica.
+// A writable file may hold unreplicated commits, so openAndFence first notes that on disk. After a crash, the
+// read-only file would otherwise pass for an unmodified replica.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -373,8 +370,7 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The step above closes the database when it removes a stale WAL that belonged to an earlier file at this
-	// path. In that case, start over to reopen the database.
+	// markDirty closes the database if it has to remove a stale WAL. In that case, start over to reopen it.
 	if !d.IsOpen() {
 		return d.openAndFence(ctx)
 	}
@@ -384,9 +380,8 @@ func (d *Database) openAndFence(ctx context.Context) error {
 // CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten or
 // replaced the file.
 //
-// Closing is safe only after writes are blocked, because this node may need its open descriptors to lock out
-// connected applications. So if CloseDisplaced cannot block writes, it leaves the database open and returns
-// nil. A later [Database.Fence] tries again.
+// If it cannot block writes, it leaves the database open and returns nil. A later [Database.Fence] needs the
+// open files to try again.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -431,20 +426,18 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openReplica opens the database file for use as this node's replica.
+// openReplica opens the database file for use as this node's replica. If the path holds an unrelated file with
+// data in it, openReplica returns [ErrForeign].
 //
-// The path may hold a file that the node knows nothing about. If that file has no rows, openReplica normally
-// reuses it. Otherwise it returns [ErrForeign], to protect the file's data.
-//
-// With the --replace flag, openReplica instead renames the unknown file and returns [ErrAbsent]. It does the
-// same with a corrupt replica that has no transaction log.
+// With the --replace flag, it renames an unrelated file and returns [ErrAbsent]. A corrupt replica without a
+// transaction log is renamed even without that flag.
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
 	if sqlitedb.Refused(err) == sqlitedb.NotWAL &&
 		(!d.TXLog.Last(d.Name).IsZero() || !d.Embedded && sqlitedb.Rowless(d.Path)) {
-		// A replica must be in WAL mode, so convert the file. This does not alter unrelated data: either the
-		// file has no rows, or lsnode already manages the database at this path.
+		// A replica must be in WAL mode. Converting this file is safe, because it either has no rows or already
+		// belongs to lsnode.
 		err = d.Open(ctx, true)
 	}
 	switch {
@@ -453,9 +446,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 	case err == nil:
 		rowless, rerr := d.fenceIfRowless(ctx)
 		if rerr == nil && rowless && !replace {
-			// A file already exists where the replica belongs, but it has no rows to preserve. Mark it to be
-			// overwritten with the primary's data. Unlike renaming the file away, this lets applications that
-			// already have it open see the replicated data.
+			// The existing file has no rows, so mark it to be overwritten with the primary's data. Overwriting
+			// it in place lets applications that already have it open see that data.
 			return d.Replica.Forget(ctx)
 		}
 		err = errors.Join(rerr, d.Close(ctx))
@@ -481,9 +473,8 @@ func (d *Database) openReplica(ctx context.Context) error {
 	return fmt.Errorf("open %s: %w", d.Path, ErrAbsent)
 }
 
-// isForeign reports whether [Database.Open] failed because an unrelated file occupies the replica's path. It
-// returns true if the file is unreadable or not in WAL mode, and this node has no transaction log or metadata
-// for the database.
+// isForeign reports whether an error from [Database.Open] means that an unrelated file occupies the replica's
+// path. It returns false if this node has any record of the database.
 func (d *Database) isForeign(refused error) bool {
 	if sqlitedb.Refused(refused) != sqlitedb.NotWAL && !unreadable(refused) {
 		return false
@@ -505,12 +496,11 @@ func (d *Database) newAsidePath() string {
 	return d.Path + ".replaced-" + time.Now().UTC().Format("20060102T150405.000000000")
 }
 
-// AsidePath chooses a new name for a WAL whose database file is missing. The caller appends "-wal" to the
-// result.
+// AsidePath returns a database path next to which the caller can move an orphaned WAL.
 //
-// Suppose that lsnode renamed app.db to app.db.replaced-TIME while a process had it open. That process still
-// creates its WAL as app.db-wal. To reunite the two files, AsidePath returns the path of the most recently
-// renamed database. If there is none, or it already has a -wal or -shm file, AsidePath returns an unused path.
+// If lsnode renames a database that a process has open, that process still creates its WAL under the old name.
+// AsidePath therefore prefers the most recently renamed database, unless that already has a -wal or -shm file.
+// Otherwise it returns an unused path.
 func (d *Database) AsidePath() string {
 	last := ""
 	beside, err := os.ReadDir(filepath.Dir(d.Path)) // ReadDir sorts by name, so a -wal comes after its database file.
@@ -525,9 +515,8 @@ func (d *Database) AsidePath() string {
 	return filepath.Join(filepath.Dir(d.Path), last)
 }
 
-// MoveAside renames the database file together with its WAL, so that it remains a complete database. It then
-// reserves the original path with an empty read-only database. That placeholder gets the renamed file's owner,
-// group and mode, which the future replica inherits by default.
+// MoveAside renames the database file and its WAL, to make room for a replica. It reserves the path with an
+// empty read-only database, which keeps the old file's owner, group and mode.
 func (d *Database) MoveAside() error { return d.renameAside(d.newAsidePath()) }
 
 func (d *Database) renameAside(aside string) error {

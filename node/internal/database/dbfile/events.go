@@ -26,9 +26,8 @@ func (d *Database) emitStateChange(was, now api.State, reason string) {
 	})
 }
 
-// Unfenced reports whether this process currently allows applications to write to the database. The result
-// stays true if an attempt to block writes fails, typically because an application has a write transaction
-// open.
+// The Unfenced method reports whether this process has made the database writable and has not yet succeeded in
+// making it read-only again.
 func (d *Database) Unfenced() bool { return d.writable.Load() }
 
 // setWritable records whether the database is writable, and emits a fence event if that has changed.

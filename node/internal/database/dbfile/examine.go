@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExamineBytes is the number of bytes that [Database.Examine] verifies under one snapshot. It is small
-// because an open snapshot prevents the WAL from restarting.
+// ExamineBytes is the number of bytes that [Database.Examine] verifies in one read transaction. It is small
+// because an open read transaction prevents the WAL from restarting.
 const ExamineBytes = 4 << 20
 
 // SettleWait limits how long Examine waits while the replica is being reconciled with the log or repaired.
@@ -82,7 +82,8 @@ func (d *Database) examinePart(ctx context.Context, first uint32, e *Report) (ne
 	size := s.PageSize
 	sums := make([]walstream.Checksum, max(ExamineBytes/size, 1))
 	sums = sums[:s.Sums.Entries(first, sums)]
-	// Check again, because the database may have become writable while the snapshot was being started.
+	// Expect the read-only flag only if the database had to be read-only both before and after the read
+	// transaction started.
 	fenced = fenced && d.mustBeFenced()
 	e.Position, e.Total = s.Position, s.Sums.PageCount()
 	if err := d.prefetch(first, size, e); err != nil {

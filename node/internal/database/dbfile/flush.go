@@ -22,9 +22,11 @@ func (d *Database) OpenIfExists(ctx context.Context) error {
 	return err
 }
 
-// Flush captures all transactions committed so far and returns the resulting position. It returns
-// [api.ErrNotServed] if capture is not running or the file was replaced, since commits to the new file are
-// not captured. If the file was changed outside SQLite, Flush waits until the primary has handled that.
+// Flush waits until all commits so far are in the transaction log, and returns the resulting position. It
+// returns [api.ErrNotServed] if this node is not reading commits from the database, or if the file was
+// replaced.
+//
+// If the file was changed outside SQLite, Flush keeps retrying while another goroutine deals with that.
 func (d *Database) Flush(ctx context.Context) (walstream.Position, error) {
 	pos, file, err := d.flush(ctx)
 	for errors.Is(err, capture.ErrRewritten) && ctx.Err() == nil {

@@ -10,15 +10,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/notify"
 )
 
-// ErrPromised indicates that a transaction was rejected because its sender's epoch is too old. During an
-// election, this node has promised a candidate with a higher epoch to ignore such senders.
+// ErrPromised indicates that a transaction was rejected because it came from an old primary. This node has
+// already joined an election for a newer epoch.
 var ErrPromised = errors.New("a higher epoch was promised")
 
 // Gate stops transactions from an old primary during an election. Once a node has reported its positions to a
 // candidate, it must not log or apply anything from a primary with a lower epoch.
 //
-// Gate checks the epoch of the sending primary. For example, the primary of epoch 5 may still send transactions
-// that were committed in epoch 3.
+// Only the sender's epoch matters, not the epoch in which a transaction was committed.
 //
 // Gate is safe for concurrent use.
 type Gate struct {
@@ -68,8 +67,8 @@ func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 	return epoch < g.epoch
 }
 
-// WithEpoch returns a context that is canceled as soon as [Gate.Promise] is called with a higher epoch. A
-// stalled transfer then cannot block Promise. The caller must call cancel.
+// WithEpoch returns a context that is canceled when this node joins an election for a newer epoch. That keeps a
+// stalled download from the old primary from blocking the election. The caller must call cancel.
 func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -82,8 +81,8 @@ func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.
 	return ctx, func() { stop(nil); <-done }
 }
 
-// await returns true once [Gate.Promise] has been called with an epoch higher than the given one. It returns
-// false if ctx is done first.
+// await blocks until this node joins an election for an epoch newer than the given one. It returns false if ctx
+// is done first.
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()

@@ -13,8 +13,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// captureWait limits how long a switchover or shutdown waits for the capture of commits to resume on a writable
-// database. Capture is stopped while the file is being reopened or cannot be opened.
+// captureWait limits how long a switchover or shutdown waits for this node to resume reading a database's WAL.
+// The last commits cannot be replicated until it does.
 const captureWait = time.Second
 
 // capturePollInterval is how often to check whether capture has resumed.
@@ -33,24 +33,22 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord remembers a switchover in which this node passed all of its commits to another node. It lets
-// this node confirm to an application that a commit is safe, even after stepping down as primary. It holds the
-// position of the last commit and the period in which this node accepted writes.
+// handoverRecord remembers a switchover in which this node passed all of its commits to another node. Every
+// commit made between its two times reached that node, so this node can still confirm those commits to
+// applications.
 type handoverRecord struct {
 	end walstream.Position
 	// since is the [Clock] time at which this node, as primary, began to accept writes.
 	since int64
-	// until is the [Clock] time just before the switchover made the database read-only. Commits that started
-	// later are not known to be replicated. If another program had removed or replaced the database's files, no
-	// commit can be confirmed, and until is 0.
+	// The [Clock] time up to which all commits are known to have reached the next primary. It is 0 if the
+	// database's files had been removed or replaced.
 	until int64
 }
 
-// IntactAt returns the current [Clock] time if the open database files are still at their paths. It returns 0
-// if they were removed or replaced, or if the database is closed.
+// IntactAt checks that the open database files are still at their paths. It returns the [Clock] time of the
+// check, or 0 if the check fails or the database is closed.
 //
-// A switchover needs this check before it declares all earlier commits replicated. If the files were replaced,
-// applications may have committed to new files that lsnode does not read.
+// A switchover needs this check, because commits to a replacement file are not replicated.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -58,24 +56,21 @@ func (d *Database) IntactAt() int64 {
 	if d.opened == nil {
 		return 0
 	}
-	// If the check fails with an error, it reports the files as replaced. That is the safe assumption, so the
-	// error needs no separate handling.
+	// Ignoring the error is safe, because Replaced returns true whenever it fails.
 	if replaced, _ := d.File.Replaced(); replaced {
 		return 0
 	}
 	return now
 }
 
-// RecordHandover records that a switchover has delivered to another node every commit made here before the
-// given [Clock] time. The caller obtains that time from [Database.IntactAt] while holding the database's write
-// lock.
+// RecordHandover notes that the next primary has all commits made here before the given time. Get that time
+// from [Database.IntactAt] while holding the database's write lock.
 func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince reports whether this node's last switchover is known to have delivered a local commit to another
-// node. The caller identifies the commit by its start time, read from [Clock]. If the commit was delivered,
-// HandedSince also returns the database's position at the switchover.
+// HandedSince reports whether a commit that started at the given [Clock] time is known to have reached the next
+// primary in a switchover. If so, it also returns the database's position at the switchover.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
@@ -88,9 +83,8 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// ErrRevoked counts as success: the file could not be marked read-only, but invalidating the wal-index
-		// has locked writers out. That lockout is not durable, so return without telling the watchdog process
-		// to stop watching the database.
+		// ErrRevoked means that writers were locked out by invalidating the wal-index, which counts as success.
+		// That lockout is not durable, so the watchdog process must keep watching the database.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {

@@ -14,12 +14,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// Comparison records that the cluster is still choosing a database's initial content. Several hosts may already
-// have a file for a database that is not replicated yet, so the primary compares those files and picks one (see
-// package initial).
+// A Comparison holds the state of choosing a new database's initial content. Several hosts may already have a
+// file for the database, so the primary compares those files and picks one (see package initial).
 //
-// Each host stores the record in the database's state directory until replication starts there or nothing is
-// left to compare.
+// Each host keeps its Comparison on disk until the choice is settled.
 type Comparison struct {
 	// Bootstrap is set if the database has been waiting for its initial content since the cluster was created.
 	// It is false for a database that was added later.
@@ -36,8 +34,8 @@ type Comparison struct {
 type comparisonRecord struct {
 	Version int `json:"version"` // format version; 0 if comparison.json does not exist
 	Comparison
-	// Checksum is the checksum of this host's existing database file, as reported to the primary for comparison
-	// with other hosts' files. It is 0 if none was reported.
+	// Checksum of this host's database file when the primary was choosing which host's file to replicate. It is
+	// 0 if this host offered no file.
 	Checksum uint64 `json:"checksum,omitempty"`
 }
 
@@ -114,9 +112,8 @@ func (d *Database) RecordComparison(c Comparison) error {
 	return d.updateComparisonLocked(func(r *comparisonRecord) { r.Comparison = c })
 }
 
-// EndComparison cleans up when the cluster no longer needs to choose among the hosts' existing copies of a new
-// database. It deletes the stored state of that choice, and releases the write lock that kept this host's copy
-// unchanged.
+// EndComparison cleans up after the cluster has settled which host's file a database starts from. It deletes
+// the saved comparison state and unlocks this host's file.
 func (d *Database) EndComparison() error {
 	return errors.Join(durable.Remove(d.comparisonPath()), d.Thaw())
 }
@@ -183,12 +180,11 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison deals with this host's copy of a new database, after the primary has chosen another host's
-// copy as the initial content.
+// ResolveComparison deals with this host's database file after the primary has chosen another host's file to
+// replicate.
 //
-// If the local copy matches a current or earlier state of the cluster's database, it becomes the replica. A
-// copy that does not match is renamed to make room for the replica. It is renamed only if the primary
-// considered it during the choice and it has not changed since.
+// A file that matches a current or past state of the database becomes the replica. A file that the primary
+// rejected is renamed, unless it has changed since.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -206,13 +202,12 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 	return durable.Remove(d.comparisonPath())
 }
 
-// recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. That is possible
-// if the file's checksum matches a current or past position of the cluster's database. The node's transaction
-// log then starts at that position. recogniseOrdinary reports whether the file matched, returns its checksum,
-// and keeps its write lock.
+// recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. It succeeds if
+// the file equals a current or past state of the cluster's database. It also returns the file's checksum, and
+// leaves the file locked.
 //
 // An application may still manage to write before the file becomes read-only. [Database.Settle] later detects
-// such a write and saves it in the quarantine directory.
+// such a write and saves it for the operator.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {

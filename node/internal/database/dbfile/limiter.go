@@ -36,8 +36,8 @@ func (t Limiter) Acquire(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// AcquireBriefly waits until the Limiter admits another operation or ctx is done. The operation counts against
-// the limit until the caller calls the returned function, but at most for maxSlotHold.
+// AcquireBriefly waits for a free slot, or until ctx is done. The returned function releases the slot. The slot
+// is also released after maxSlotHold, so that one slow caller cannot stall the others.
 func (t Limiter) AcquireBriefly(ctx context.Context) (done func()) {
 	back, err := t.Acquire(ctx)
 	if err != nil {

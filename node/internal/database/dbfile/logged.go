@@ -111,9 +111,8 @@ func (d *Database) RepairFromLog(ctx context.Context) error {
 	return nil
 }
 
-// logSuffices reports whether the log alone can repair the file, that is, whether it has the latest content of
-// every page that is wrong or outdated in the file. As a side effect, it recomputes the page checksums from the
-// file.
+// logSuffices reports whether the local transaction log has all the pages needed to repair the database file.
+// As a side effect, it recomputes the page checksums from the file.
 func (d *Database) logSuffices(ctx context.Context) (bool, error) {
 	_, err := d.diffFromLog(ctx)
 	return err == nil, ignore(err, ErrNotInLog)

@@ -11,9 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// RecentlyActive reports whether the database's transaction log has changed within the last [ActivityWindow].
-// It detects changes by polling, so the window starts at the first call after a change. Only the node's
-// housekeeping goroutine may call RecentlyActive.
+// RecentlyActive reports whether a new transaction was noticed within the last [ActivityWindow]. It notices
+// transactions only when it is called. Only the node's housekeeping goroutine may call it.
 func (d *Database) RecentlyActive() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
 		d.lastPolled, d.lastActive = pos, time.Now()
@@ -43,8 +42,7 @@ func (d *Database) RefreshStats() {
 }
 
 // reportedStats holds the counter values that were last exported as metrics, so that each update adds only the
-// increase. The counters belong to the primary's WAL reader and to the replica, and restart from zero when
-// those are recreated.
+// increase. The counters restart from zero when their source is reopened.
 type reportedStats struct {
 	capture capture.Stats
 	replica apply.Stats

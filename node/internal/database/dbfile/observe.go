@@ -25,11 +25,11 @@ const samplePages = 16
 // out that action.
 type observation struct {
 	reconcile.Observation
-	// The last field is the end of this node's log. The cut field is the newest logged position that is also in
-	// the cluster's history. The two differ if a failover has discarded the log's last commits.
+	// Two positions in the transaction log: its end, and the newest position that is also in the cluster's
+	// history. They differ if a failover discarded some commits.
 	last, cut walstream.Position
-	// commits is the number of application commits that the file has and the log lacks. It is 1 if the file may
-	// have such commits but they cannot be counted.
+	// Number of application commits that are in the database but not in the transaction log. It is 1 if there
+	// may be some but they cannot be counted.
 	commits int
 	exact   bool               // Set if the commits field is an exact count, not an estimate.
 	matched walstream.Position // log position that the file's content matches; zero if none was found
@@ -63,9 +63,8 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 			}
 			return s, nil
 		case !s.last.IsZero() && !q.waited && !d.matchesRecord() && !sqlitedb.Still(d.Path, d.Path+"-wal"):
-			// The file is not the one that this node last used at this path, and it is still changing. Another
-			// program may be restoring a backup. Opening the file now would create a WAL that conflicts with
-			// the backup's WAL.
+			// An unfamiliar file is still being written at this path, perhaps by someone restoring a backup. Do
+			// not open it yet: that would create a -wal file, and the restore may be about to copy its own.
 			s.Quiescent = false
 			return s, nil
 		}
@@ -96,8 +95,8 @@ func (d *Database) matchesRecord() bool {
 // observeFile fills in s with this node's metadata about the open database file, and with whether the file is
 // read-only. For a read-only file, it goes on to inspect the content.
 //
-// For a replica, observeFile checks the read-only flag both through the WAL and directly in the main file. If a
-// writable database was copied over the replica, the old WAL would make it appear read-only.
+// For a replica, it also reads the read-only flag directly from the main file. If the file was overwritten,
+// SQLite may still find the old header in the WAL.
 func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observation) error {
 	record := d.Replica.Record()
 	s.MatchesRecord, s.MaybeDirty, s.Tampered = record.Mine, record.Open, record.Odd
@@ -110,8 +109,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		return err
 	}
 	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
-	// If the file is marked read-only, also take its write lock, so that no other process can change it during
-	// the inspection.
+	// Only a read-only file has its content inspected. Take its write lock as an extra safeguard against
+	// changes during the inspection.
 	if s.Fenced {
 		err = d.fenceWithin(ctx, q.limit)
 	}
@@ -128,12 +127,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 // observeWritten looks for commits that are in the database but missing from the transaction log. It is for a
 // file that used to be writable and is read-only now, typically on a former primary.
 //
-// Usually the database still has the WAL that the last logged commit came from, and a sample of its pages is
-// intact. It is then enough to count the later commits in that WAL.
-//
-// In other cases, observeWritten computes the checksum of the whole file and looks it up in the log. If there
-// is no match and the WAL is a different one, the file may be an unrelated database. observeUnproven then
-// investigates further.
+// It counts such commits in the WAL if it can. Otherwise it reads the whole file, and also checks that the file
+// is not an unrelated database.
 func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -159,9 +154,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				// No application has committed since the last commit in lsnode's transaction log, and the
-				// checked pages are intact. So the file matches that commit, apart from the read-only flag that
-				// lsnode sets in the header.
+				// The WAL has no unlogged commits, and a sample of pages shows no damage. Conclude that the
+				// file matches the end of the transaction log.
 				s.Content = reconcile.AtLogEnd
 				return err
 			}
@@ -173,16 +167,13 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven gathers evidence that a changed file is still the replicated database, just with newer
-// commits. The WAL normally proves this, but it may be gone. For example, an application may write while lsnode
-// is stopped, and delete the WAL when it exits.
+// observeUnproven gathers evidence that a changed file is the replicated database plus newer commits, and not
+// some other file. The WAL normally proves this, but it may have been deleted while lsnode was stopped.
 //
-// First, the file must once have contained every commit in the transaction log. This is certain if lsnode shut
-// down cleanly with the file up to date. It is also certain if the last logged commit was made in this same
-// file since the host booted, because no power loss can have undone it.
+// The main question is whether the file ever had all logged commits. It did if lsnode shut down cleanly with
+// the file up to date. It also did if the last logged commit was made in this file since the host booted.
 //
-// A node that is about to become primary then makes further checks, such as whether the counters in the
-// database header are plausible.
+// A node that is about to become primary also checks the counters in the database header.
 func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
@@ -212,13 +203,12 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
-		// If none of the logged commits is part of the cluster's history, there is no position to truncate the
-		// log to. The repair restarts the log instead.
+		// The file is about to be overwritten with another node's data. If the transaction log has no commits
+		// worth keeping, skip truncating it, because it is replaced along with the file.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// According to the position that this node recorded, the file is behind the log. Trust that position unless
-	// a full scan is required (DoubtAll), as after a power loss. The file may then be newer than the recorded
-	// position, and replaying the log from there would show readers older data.
+	// The saved position says that the file is behind the transaction log. Do not rely on that if the position
+	// is in doubt, as after a power loss. Replaying from too early a position would show readers old data.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -249,12 +239,11 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog computes the checksum of the whole database file, searches the transaction log for a position
-// with that checksum, and stores the result in s. If there is no match, the file has changes that were never
-// logged. They cannot be counted, so compareWithLog estimates one commit.
+// compareWithLog searches the transaction log for a state that matches the database file's checksum, and stores
+// the result in s. If there is none, it records that the file has an unknown number of unlogged commits.
 //
-// If the caller indicates that the stored page checksums are up to date, compareWithLog also detects damage to
-// individual pages.
+// Pass true if the stored page checksums are up to date. compareWithLog then also detects damage to individual
+// pages.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -267,8 +256,8 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	}
 	sum := found.Update().Checksum()
 	if sum == s.last.Checksum {
-		// Readers see the right content, but the main file may still have corrupt pages that the WAL hides.
-		// Check for them, because they become visible when the WAL restarts.
+		// The checksum matches, but it was computed with the WAL's pages in place of the main file's. Check the
+		// main file too, because damage there becomes visible when the WAL restarts.
 		var wrong []uint32
 		if copied := d.File.Index().Backfill(); known && copied > 0 && copied < snapshot.Header().MaxFrame {
 			wrong, err = d.mismatchedPages(ctx, math.MaxUint32)
@@ -333,15 +322,14 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// maxSchemaChanges limits how far SQLite's schema cookie can plausibly grow while lsnode is stopped.
-// Applications add only one per schema change, but a failover adds a large random amount (see
-// [sqlitefile.RenewSchema]). A file whose cookie has grown by this much presumably comes from another primary
-// or cluster.
+// maxSchemaChanges is more schema changes than an application could plausibly make while lsnode is stopped. If
+// a file's schema cookie has grown by this much, the file presumably comes from another primary. See
+// [sqlitefile.RenewSchema].
 const maxSchemaChanges = 1 << 28
 
-// countersPlausible reports whether the change counter and schema cookie in the file's header could have
-// evolved from those in the log. SQLite normally only increases them, so lower values indicate an old backup or
-// another database.
+// countersPlausible reports whether the database header could be a later version of the last replicated header.
+// SQLite normally only increases the change counter and schema cookie, so lower values indicate an old backup
+// or another database.
 func (d *Database) countersPlausible() (bool, error) {
 	now, err := sqlitefile.CurrentDBHeader(d.File.Files())
 	if err != nil {

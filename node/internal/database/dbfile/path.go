@@ -47,13 +47,11 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	// Another program has put a new database file at this path, while this node still has the old one open.
-	// Block writes through the old files, even on a read-only replica. A process that opened the new file may
-	// have picked up the old WAL, and could keep writing to that WAL after it is unlinked.
+	// Block writes through the old files. This is needed even on a replica, because a process that opened the
+	// replacement file may be writing to the old WAL.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	// If the file could not be marked read-only, typically because the disk is full, only this node's write
-	// lock blocks writers. That lock ends when the file is closed. So also give the wal-index an invalid
-	// version number, which makes SQLite refuse new transactions.
+	// The file could not be marked read-only, typically because the disk is full. This node's write lock is
+	// about to be released, so block writers by invalidating the wal-index.
 	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
@@ -78,13 +76,12 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
-		// The file could not be checked for commits that are missing from the transaction log. To be safe,
-		// assume that it has such a commit, so that a copy of the file is saved below.
+		// Assume that the file has an unreplicated commit. The code below then saves a copy, from which an
+		// operator can recover the data.
 		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// A copy of the database is saved below if it has commits that could be lost. On the cluster's only voter,
-	// no failover can discard commits from the transaction log, so treat all logged commits as safe.
+	// With only one voter, no failover can discard logged commits, so they need no backup copy.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -99,9 +96,9 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the position up to which the transaction log is known to be safely replicated. A
-// commit is safe if a quorum has it, or if a switchover delivered it to another node. The result never exceeds
-// the given position. If no commit is known to be safe, the result is the start of the log.
+// replicatedUpTo returns the newest position known to have reached a quorum, or the next primary in a
+// switchover. The argument is the end of the transaction log. If nothing is known, it returns the start of the
+// log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
 	if h := d.handover.Load(); synced >= last.TXID || h != nil && h.end == last {
@@ -142,9 +139,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	// Another program may still be copying a new file to the database's path. This node may be keeping
-	// applications out of that file, but only until it closes the database. So wait for the copy to finish
-	// before closing.
+	// Another program may still be copying a new file to this path. Wait until it finishes, because the Close
+	// below lifts any block on writes to that file.
 	waitErr := d.AwaitReplacement(ctx)
 	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
 	// as an intact replica when it is next opened.
@@ -157,9 +153,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 // CheckTampering returns an error if another program has replaced or overwritten the replica. The caller must
 // then restore the replica with [Database.Settle].
 //
-// When it notices a write by another program, CheckTampering verifies a limited number of pages. The boolean
-// result is true if those pages are intact but others remain unchecked. The caller should then verify the whole
-// file.
+// It returns true if another program wrote to the file but a spot check found no damage. The caller should then
+// verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -181,9 +176,8 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 // tamperCheckPages is the approximate number of pages that CheckTampering samples in a large file.
 const tamperCheckPages = 4096
 
-// fenceIfRowless makes the file read-only and returns true if the file has no rows. Such a file has no data to
-// preserve, so it can be overwritten with the replica. These files are common, because an application that
-// starts on every host creates its tables wherever they are missing.
+// fenceIfRowless makes the local database read-only and returns true if it has no rows, so that it can safely
+// be overwritten. Such databases are common, because applications create their tables on every host at startup.
 func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
@@ -192,8 +186,8 @@ func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	if err := d.Replica.Fence(ctx); err != nil {
 		return false, err
 	}
-	// The file may be overwritten with the replica only if it holds no data. Check again, because an
-	// application may have inserted rows just before the file became read-only.
+	// Check again that the database is empty. An application may have inserted rows just before it became
+	// read-only.
 	if rowless, err = d.Rowless(ctx); err != nil || !rowless {
 		_, back := d.Replica.Unfence(ctx)
 		return false, errors.Join(err, back)
@@ -228,11 +222,8 @@ func (d *Database) Missing() bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
-// Unadopted reports whether the database file contains rows but has never been replicated on this node.
-//
-// It also returns true for two kinds of locked file, without reading them. A file that an application has
-// locked exclusively must not be mistaken for an empty one. A file that this node has locked for comparison
-// with other hosts' copies was already found to have rows.
+// Unadopted reports whether the database file contains rows but has never been replicated on this node. A file
+// that is locked, by an application in exclusive mode or by lsnode itself, is assumed to contain rows.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()

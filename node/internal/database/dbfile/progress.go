@@ -38,22 +38,20 @@ type Progress struct {
 	// that the primary reports this position at 12:00. When the replica reaches it, the replica is known to
 	// have every commit made before 12:00.
 	mark walstream.Position
-	// markAt is when the primary reported the position that the replica is catching up to. Once the replica
-	// reaches that position, its lag is measured from this time.
+	// markAt is when the primary reported the position that the replica is catching up to. Reaching that
+	// position proves that the replica has every commit made before this time.
 	markAt time.Time
-	// Current is the latest time as of which this replica is known to be up to date: it has every commit that
-	// the primary had then. Lag is measured from this time.
+	// The replica is known to have every commit made before this time. Replication lag is measured from it.
 	Current     time.Time
 	wal         int64 // WAL size in bytes
 	quarantined int   // number of quarantined commits
 	damaged     int   // number of damaged pages not yet repaired
-	// copied is the progress of the running download, repair or restore of the replica, or zero if unknown.
+	// How far the running download, repair or restore of this database has progressed, or zero if unknown.
 	copied   api.Progress
 	advanced notify.Notifier // notified when the position that local readers see changes
-	// aheadOf is the last archived TXID seen while commits were waiting to be archived. It is used to detect
-	// that the archive has stopped advancing.
+	// The last archived TXID at the previous check for a stalled archive.
 	aheadOf walstream.TXID
-	// aheadSince is when this node first saw commits waiting to be archived after the archive last advanced.
+	// When the archive was first seen to be behind at its current TXID.
 	aheadSince time.Time
 }
 
@@ -66,9 +64,7 @@ var ErrNotCreated = errors.New("no application has created the database yet")
 
 // SetState sets the database's state and the error shown in its status. A nil error clears the previous one.
 //
-// Two errors override the given state. [ErrNotCreated] sets the state to "unmade". An error of type [Undecided]
-// means that the cluster has not chosen the database's initial content. It sets the state to "fenced", or to
-// "refused" if the hosts' copies conflict.
+// If the error is [ErrNotCreated] or an [Undecided], the state is derived from the error instead.
 func (p *Progress) SetState(state api.State, err error) {
 	if errors.Is(err, ErrNotCreated) {
 		state = api.StateUnmade
@@ -100,7 +96,7 @@ func (p *Progress) NotCreated() bool {
 }
 
 // Checkpointed records the error from the replica's last checkpoint, or clears it if err is nil. The error is
-// only for display in status output: a replica that is "streaming", for example, stays in that state.
+// only displayed in status output.
 func (p *Progress) Checkpointed(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,8 +106,8 @@ func (p *Progress) Checkpointed(err error) {
 	}
 }
 
-// Expect records that the transaction ending at pos is about to be applied. Readers may see that transaction
-// before [Progress.SetVisible] is called.
+// The Expect method announces that the transaction ending at pos is about to be applied. From then on,
+// [Progress.MaxVisible] assumes that readers may have seen it.
 func (p *Progress) Expect(pos walstream.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -159,9 +155,9 @@ func (p *Progress) ObservePrimary(pos walstream.Position, at time.Time) {
 		if at.After(p.Current) {
 			p.Current = at
 		}
-	// The replica is behind. To measure its lag, remember the primary's position as a target for the replica to
-	// reach. Set a new target only after the replica has reached the old one. With a constantly moving target,
-	// a replica that is always slightly behind would report ever-growing lag.
+	// Lag is measured from the last time that the replica reached a target position. Set a new target only
+	// after it has reached the old one. Otherwise a replica that is always slightly behind would never reach
+	// any target.
 	case p.mark.Compare(p.visible) <= 0:
 		p.mark, p.markAt = pos, at
 	}
@@ -179,8 +175,10 @@ func (p *Progress) SetSynced(epoch walstream.Epoch, t walstream.TXID) {
 }
 
 // Committed returns the epoch and TXID of the last commit that no failover can undo, and a channel that is
-// closed when they advance. The TXID is meaningful only for a log that has reached that epoch, because an
-// older log may have a different commit with the same TXID.
+// closed when they advance.
+//
+// Callers must check the epoch too. After a failover, the same TXID can refer to different commits in different
+// epochs.
 func (p *Progress) Committed() (walstream.Position, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -233,9 +231,8 @@ func (p *Progress) Position() (walstream.Position, <-chan struct{}) {
 	return p.visible, p.advanced.Next()
 }
 
-// AheadOfFor returns how long archiving of this database has been stalled. Call it with the last archived TXID
-// while commits are waiting to be archived. The timer restarts whenever that TXID differs from the one in the
-// previous call.
+// AheadOfFor returns how long archiving has been stuck at the given TXID, counted from the first call with that
+// TXID. Call it only while commits are waiting to be archived.
 func (p *Progress) AheadOfFor(txid walstream.TXID, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
