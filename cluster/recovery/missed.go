@@ -8,9 +8,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile is the file in which a node notes that "lsnode recover" was run on another host. The node learns
-// of that recovery from the archive. A later "lsnode recover" on this node uses the file to choose an even
-// higher epoch, so that the archive accepts its commits.
+// missedFile is where a node notes that "lsnode recover" was run on another host, as seen in the archive.
+//
+// If the command is later run here too, it starts above the epoch in this file. The archive would reject a
+// cluster with a lower epoch.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1

@@ -121,9 +121,10 @@ func (r *Recovery) CallParts(ctx context.Context, node, method string, in any, p
 	return member.DecodeError(r.client.CallParts(ctx, member.At(n), method, in, part, out))
 }
 
-// GoOnAlone makes this node the cluster's only member from its next start. All later epochs are higher than the
-// floor argument. The other members are dropped ([member.ErrDropped]). The change is durable on return, and the
-// call can be repeated after a crash.
+// GoOnAlone rewrites the Raft state on disk so that this node restarts as the cluster's only member. All future
+// epochs will be higher than the argument.
+//
+// The change is durable on return, and the call can be repeated after a crash.
 func (r *Recovery) GoOnAlone(floor uint64) error {
 	missed, err := LoadMissed(r.dataDir)
 	if err != nil {

@@ -27,9 +27,8 @@ const methodTokens = "cluster.tokens"
 const (
 	// drainPollInterval is how often to check for connections that still use the old token.
 	drainPollInterval = 50 * time.Millisecond
-	// drainGrace is how long a token rotation lets requests finish before it closes connections that use the
-	// old token. This short limit applies only to clients that reconnect automatically: Raft, gossip and the
-	// protocols in Config.Restartable.
+	// drainGrace is how long a token rotation waits before it closes the old-token connections of clients that
+	// reconnect automatically, such as Raft and gossip. Other connections get the longer drainLimit.
 	drainGrace = 500 * time.Millisecond
 	// drainLimit is how long a token rotation waits for this node's connections to stop using the old token.
 	// The remaining ones are then closed. It matches the longest RPC timeout.
@@ -57,11 +56,11 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// held is this node's progress in replacing the cluster token, as saved in the data directory. After Load,
-	// only Run's goroutine uses it.
+	// The held field caches the saved token rotation state: the last step completed, and which other tokens
+	// this node accepts. After Load, only Run's goroutine uses it.
 	held secure.Held
-	// given is true if this is a new node that took its token from the configuration. If the cluster refuses
-	// that token, the node deletes the copy in its data directory.
+	// The given flag is set if this is a new node whose token came from the configuration. The token might be
+	// wrong, so it should not stay in the data directory if the cluster rejects it.
 	given bool
 }
 
@@ -84,11 +83,12 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	return k.keys, err
 }
 
-// Given reports whether this is a new node that took its token from the configuration. Load saves such a token
-// in the data directory, and the caller should delete that copy if the cluster refuses the token.
+// The Given method reports whether this is a new node whose token came from the configuration. Such a token
+// might be wrong. If the cluster rejects it, the caller should delete it from the data directory.
 func (k *Keys) Given() bool { return k.given }
 
-// Answer registers the no-op RPC method that other nodes call to check that this node supports token rotation.
+// The Answer method registers a no-op RPC handler. Other nodes call it to test whether this node is new enough
+// to support token rotation.
 func (k *Keys) Answer() { k.member.Know(methodTokens) }
 
 // loadToken returns the token that this node uses, and ensures that it is stored in the data directory.
@@ -192,8 +192,10 @@ func (k *Keys) followTokens(ctx context.Context) error {
 		Node: k.member.Self()}})
 }
 
-// tokensFor returns the token to use and the other tokens to accept, according to t, the cluster's replicated
-// token state. The first result is zero if this node has none of the tokens that t names.
+// tokensFor returns the token that this node should use, and any others that it should accept from peers.
+//
+// The Raft state identifies tokens by key ID. The first result is zero if this node has no token with a
+// matching ID.
 func (k *Keys) tokensFor(t *state.Tokens) (use secure.Token, accept []secure.Token, err error) {
 	r := t.Rotation
 	if r == nil {

@@ -156,10 +156,11 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 	return k.member.Propose(ctx, state.Command{CancelRotation: &state.CancelRotation{To: r.To}})
 }
 
-// ConfirmArchive records that the current phase of a token rotation no longer needs to wait for the archive.
-// The archive stores a value derived from the token, which proves that this cluster owns it. The primary calls
-// ConfirmArchive after updating that value, or directly if there is no archive. The change is committed on
-// return.
+// ConfirmArchive records through Raft that the archive is ready for the next step of a token rotation. The
+// change is committed on return.
+//
+// The cluster proves that it owns the archive with a key derived from its token. The primary calls
+// ConfirmArchive after updating that key, or immediately if there is no archive.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})

@@ -29,11 +29,11 @@ func NewClient(dial Dialer) *Client {
 	return &Client{dial: dial, peers: make(map[string]*peer)}
 }
 
-// Call sends a JSON request to the node at address, and unmarshals the response into out unless out is nil.
-// It returns at the latest when ctx is done. ctx should have a deadline, because a method may block.
+// Call sends a JSON request to the node at address, and unmarshals the response into out unless out is nil. It
+// returns at the latest when ctx is done. ctx should have a deadline, because a method may block.
 //
-// The package comment describes the errors. If the error only wraps ctx's error, the peer may or may not
-// have received the request.
+// After a timeout or cancellation, the peer may still have received the request. The package comment describes
+// the other errors.
 func (c *Client) Call(ctx context.Context, address, method string, in, out any) error {
 	return c.CallParts(ctx, address, method, in, nil, out)
 }
@@ -81,8 +81,8 @@ func (c *Client) roundTrip(ctx context.Context, address, method string, body []b
 		return nil, err
 	}
 	var response frame
-	// Retry if the connection is being replaced. The request was then either not sent or is a subscription,
-	// which may be repeated.
+	// Retry if the connection is being replaced. This is safe, because errRetired is returned only for requests
+	// that were never sent or that may be repeated.
 	for retry := true; retry; retry = errors.Is(err, errRetired) {
 		link, cerr := peer.getLink(ctx)
 		if cerr != nil {

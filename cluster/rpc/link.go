@@ -141,8 +141,8 @@ func (l *link) readLoop() error {
 		l.mu.Lock()
 		call, known := l.calls[f.call]
 		if known && f.kind != kindPart {
-			// Deliver the response before unlocking. Otherwise retire could close the link first, and the caller
-			// would send the request again.
+			// Deliver the response while holding the lock. Otherwise another goroutine could close the now idle
+			// connection first, and the caller would resend a request that has already run.
 			delete(l.calls, f.call)
 			call.response <- f
 		}

@@ -97,9 +97,8 @@ func nodeURI(nodeID string) *url.URL {
 	return &url.URL{Scheme: uriScheme, Host: "node", Path: "/" + nodeID}
 }
 
-// serverName returns the name that a client sends in SNI and verifies in the server's certificate. It
-// identifies the token rather than the host, because hosts have no names that a certificate could vouch
-// for.
+// serverName builds a TLS server name from the key ID of a cluster token. Nodes have no host names that a
+// certificate could vouch for, so clients verify this name instead.
 func serverName(keyID string) string { return keyID + serverSuffix }
 
 const serverSuffix = ".key.lsnode.internal"

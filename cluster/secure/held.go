@@ -83,8 +83,10 @@ func (h Held) Save(dataDir string) error {
 // WasUsed reports whether t is one of the node's former tokens.
 func (h Held) WasUsed(t Token) bool { return slices.Contains(h.Former, t.KeyID()) }
 
-// withFormer returns a copy of h that records a switch of tokens. It appends the old token's key ID to the list
-// of former tokens and removes the new token's. The list retains the newest maxFormer entries.
+// withFormer returns a copy of h whose list of former tokens includes the one being replaced. The list is
+// limited to the newest maxFormer entries.
+//
+// A cluster can switch back to an earlier token, so the incoming token is removed from the list.
 func (h Held) withFormer(old, next Token) Held {
 	h.Former = slices.DeleteFunc(slices.Clone(h.Former),
 		func(id string) bool { return id == next.KeyID() || id == old.KeyID() })
@@ -93,13 +95,12 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// Take durably applies one token rotation step to a data directory, and returns the new state. The old and use
-// arguments are the node's own token before and after the step. The accept argument lists the other tokens to
+// Take saves one step of a token rotation in a data directory, and returns the new state. The step switches
+// this node from the first given token to the second, which may be the same. The slice lists other tokens to
 // accept from peers.
 //
-// If the node's own token changes, Take first records the old and new tokens as accepted and then replaces the
-// token file. It writes the final list of accepted tokens and the step's serial number last. After a crash in
-// between, the node accepts both tokens and repeats the step.
+// The step is marked complete last. After a crash midway through a switch, the node accepts both tokens and
+// repeats the step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

@@ -7,8 +7,8 @@ import (
 	"encoding/hex"
 )
 
-// HKDF info strings, one per purpose. They are part of the protocol: nodes with different strings cannot
-// communicate.
+// HKDF info strings, one for each value that is derived from a token. They must never change, because all
+// versions of lsnode have to derive the same keys.
 const (
 	infoKeyID   = "lsnode 1 key id"
 	infoGossip  = "lsnode 1 gossip key"

@@ -12,16 +12,18 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// archiveWorld simulates an archive and the successive clusters that own it: the original cluster, plus one for
-// each bootstrap from the archive. The code calls each such cluster a life. Production code handles the
-// ownership file, cluster.json. The rest of the archive is modeled as one list of positions per epoch.
+// archiveWorld simulates several clusters that compete for one archive: an original cluster, and others that
+// are later restored from the archive.
+//
+// It runs the real code that decides which cluster owns the archive. The archived data is reduced to one list
+// of positions per epoch.
 type archiveWorld struct {
 	ctx   context.Context
 	rules lifeRules
 	rand  *rand.Rand
 	store *store.Memory
-	// key is the secret that a cluster currently needs in order to write to the archive. A new cluster that is
-	// restored from the archive starts with this key.
+	// key is the secret that proves ownership of the archive. A newly restored cluster is given this key, just
+	// as an operator would supply the current cluster token.
 	key      []byte
 	dirs     map[uint64]*epochDir // archived data, by epoch
 	lives    []*life              // all clusters that have started
@@ -33,8 +35,8 @@ type archiveWorld struct {
 	// epoch.
 	terms  map[uint64]*life
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// epochRanges lets the simulation avoid node IDs whose hashes collide. A restored cluster derives its first
-	// epoch from a hash of its node's ID. This set holds one such epoch for each ID generated so far.
+	// epochRanges holds the starting epochs that are already taken. A restored cluster derives its starting
+	// epoch from a node ID, so the simulation skips IDs that would repeat one.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -104,11 +106,11 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership asks whether the given cluster may write to the archive, as a primary does before it uploads.
-// Several clusters share the archive, but it belongs to the newest one. checkOwnership reports a violation if
-// an older cluster is allowed or the newest is refused.
+// checkOwnership checks whether the given cluster may write to the shared archive. It reports a violation if
+// the newest cluster is refused or an older one is allowed.
 //
-// A success is cached for the next three calls, unless the cluster's epoch or members change.
+// To model caching in the primary, it skips the next three checks after a success, unless the cluster's epoch
+// or members change.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -140,8 +142,8 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	return err
 }
 
-// archive copies the given cluster's acknowledged commits to the simulated archive. It does nothing if the
-// cluster's ownership check fails, or if no commit of the current epoch is acknowledged yet.
+// The archive method simulates a backup of the given cluster's acknowledged commits. It does nothing unless the
+// cluster owns the archive and its current primary has acknowledged a commit.
 func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {
@@ -154,9 +156,9 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// branch returns a new archive directory for one epoch of the given cluster. To avoid starting from scratch,
-// the directory builds on an earlier epoch's data. That parent is the latest epoch that shares an acknowledged
-// commit with the cluster, if there is one.
+// The branch method creates the archive directory for a new epoch of the given cluster. Like an incremental
+// backup, the directory builds on the latest earlier epoch that holds some of the cluster's acknowledged
+// commits, if any.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)

@@ -8,16 +8,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/lease"
 )
 
-// archiveVoter reports whether this node plays the archive voter, the object store that casts a third vote
-// beside two hosts. The archive voter stores the data sent to it but never becomes primary. It has a new
-// identity each time it becomes a voter.
+// archiveVoter reports whether this simulated node stands in for the archive, which a two-host cluster uses as
+// a tie-breaking voter. Such a node stores commits but never becomes primary.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange takes the index of a randomly picked node, and returns the node to add or remove as a voter.
-// Returning this node's own index means no change.
+// nextVoterChange returns the index of the node to add or remove as a voter, or this node's own index for no
+// change.
 //
-// The random pick usually stands. However, the archive should vote only when exactly two hosts do. With any
-// other number of hosts, nextVoterChange removes the archive first and refuses to add it.
+// It normally returns the caller's random pick. The exception is the tie-breaking node that stands in for the
+// archive. Unless there are exactly two voting hosts, that node is removed first and is never added.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -38,25 +37,24 @@ func (s set) only() (i int) {
 	return i
 }
 
-// shipsTo decides whether the primary includes the given node in one broadcast of its log. Ordinary nodes are
-// always included. The archive voter (an object store that casts the third vote) is included half of the time.
-// That models production, where the primary sends it nothing while both hosts are healthy.
+// shipsTo decides whether the primary sends its log to the given node this time. It skips the archive's
+// stand-in node at random, because a real primary sends commits there only when needed.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol resets the simulated archive when it is about to be added as a voter, so that it joins with an empty
-// log and a new identity. For any other voter change, enrol does nothing.
+// enrol resets the node that stands in for the archive, just before that node is added as a voter. In
+// production, too, that voter always starts out empty. For any other voter change, enrol does nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
 		n.promised = epoch
-		// A starting voter normally waits for its earlier leases to expire. This voter is new and has granted
-		// none, so backdate its start to skip the wait.
+		// A voter that has just started normally waits for any leases that it granted earlier to expire. This
+		// voter is new, so backdate its start to skip the wait.
 		n.voter = lease.NewVoter(timing, epoch, n.clock()-timing.Lease)
 	}
 }
 
-// replace sometimes swaps a host for a new, empty one, just after the host was removed from the voters. This
-// happens only in simulations in which the archive can vote.
+// The replace method sometimes erases a host that was just removed from the voters, to simulate new hardware.
+// It is active only in the tests of two-host clusters, which set w.archiveNode.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
@@ -64,8 +62,8 @@ func (w *world) replace(before set, node int) {
 	}
 }
 
-// wipe erases a node's log, as if a new node had replaced it. The other nodes forget how far it had replicated,
-// unless the test deliberately disables that safety rule.
+// wipe erases a node's log, as if an empty machine had taken its place. It also resets the other nodes' record
+// of its replication progress, unless the test injects the sameHost bug.
 func (n *node) wipe() {
 	n.w.tracef(n, "is another one")
 	n.log, n.durable = nil, 0
@@ -79,7 +77,8 @@ func (n *node) wipe() {
 }
 
 // TestNoViolationWithArchive checks that no acknowledged commit is lost while hosts are added, removed and
-// replaced. In these runs, the archive can cast a third vote when two hosts vote.
+// replaced. One simulated node stands in for the archive, which a two-host cluster uses as a tie-breaking
+// voter.
 func TestNoViolationWithArchive(t *testing.T) {
 	for _, nodes := range []int{3, 4, 5} {
 		t.Run(fmt.Sprint(nodes-1, " hosts at most"), func(t *testing.T) {

@@ -6,6 +6,8 @@
 //	                                   │
 //	                            committed entries ──▶ state.Apply
 //
+// Voter and Holder come from package lease. A Voter grants leases, and a Holder tracks the primary's lease.
+//
 // Messages are lost, delayed, reordered and duplicated. Nodes crash and lose unsynced data, and their clocks
 // drift. Elections are forced at any time, a deposed leader finds out late, and making a database read-only is
 // slow. A primary may stop waiting for a voter change before the change completes.
@@ -30,15 +32,15 @@
 //   - A running node's disk is cloned, and the clone starts (twin_test.go). The clone must not vote or grant
 //     leases while the original keeps running and some node can reach both. If a partition separates the two,
 //     each can vote, and a test shows the consequences.
-//   - A new cluster is bootstrapped from the archive while the old cluster still runs (lives_test.go). The code
-//     calls each such cluster a life. The tests check archive ownership, the clusters' epochs and the result of
-//     a restore. They model a failover as a single event.
+//   - A new cluster is bootstrapped from the archive while the old cluster still runs (lives_test.go). The
+//     tests check archive ownership, the clusters' epochs and the result of a restore. They model a failover as
+//     a single event.
 //   - "lsnode recover" makes one host the only member, and the removed hosts later return together
-//     (split_test.go). The recovered host and the archive fail and come back at random. An election is modeled
+//     (split_test.go). The remaining host and the archive fail and come back at random. An election is modeled
 //     as a single event.
-//   - The archive casts a third vote beside two hosts, while hosts are added, removed and replaced
-//     (archivevoter_test.go). The archive has a new identity and no data each time it becomes a voter. The
-//     tests in cluster/sim/two cover how it decides its vote.
+//   - Two hosts use an object in the archive as a tie-breaking third voter, while hosts are added, removed and
+//     replaced (archivevoter_test.go). That voter starts out empty, with a new identity, each time it is added.
+//     Its internal rules are tested in cluster/sim/two.
 //
 // Adaptive timing, which changes the lease duration at run time, has a smaller model of its own
 // (levels_test.go). That model runs the same lease code. The duration changes at any time, and nodes learn of

@@ -16,8 +16,8 @@ type levelPrimary struct {
 	open     bool
 }
 
-// levelArchive models the object in which the archive, acting as the third voter, stores the primary's lease
-// and the highest epoch that it has voted for.
+// levelArchive models the archive object with which two hosts simulate a third voter. It stores the primary's
+// lease, and the lowest epoch from which renewals are still accepted.
 type levelArchive struct {
 	claim    archivevoter.Claim
 	version  int // incremented each time the archive accepts a lease renewal
@@ -97,8 +97,8 @@ func (n *levelNode) renew(epoch uint64) {
 	n.after(asked.Renewal, func() { n.renew(epoch) })
 }
 
-// credit counts one voter's response to a lease renewal toward the primary's lease. The granted duration is
-// measured from when the renewal was sent.
+// The credit method updates the primary's lease after a voter has granted a renewal. The granted duration
+// counts from when the request was sent.
 func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked lease.Timing, granted time.Duration) {
 	if n.epoch != epoch {
 		return
@@ -116,9 +116,10 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 	n.publish()
 }
 
-// publish makes the databases writable once this node holds the lease, and computes how long applications can
-// keep writing. In production, a watchdog process stops writers shortly after the lease deadline. The model
-// adds a quarter of the lease's safety margin for that delay.
+// publish makes the databases writable once this node holds the lease, and records when writes will stop.
+//
+// That time is slightly after the lease deadline, because the real watchdog process that stops writers does not
+// act instantly.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return
@@ -168,8 +169,8 @@ func (n *levelNode) archiveTiming() archivevoter.Timing {
 	return archivevoter.Timing{Lease: 10 * time.Second, Margin: time.Second}
 }
 
-// renewArchive renews this primary's lease with the archive, the third voter of a two-host cluster. The archive
-// ignores the renewal if it has voted for a candidate with a higher epoch.
+// renewArchive simulates the primary of a two-host cluster renewing its lease with a write to the archive. The
+// write has no effect if a candidate has already recorded a higher epoch there.
 func (n *levelNode) renewArchive(epoch uint64) {
 	a, t, sent := n.w.archive, n.archiveTiming(), n.clock()
 	n.w.transmit(n.i, archiveVoterIndex, func() {

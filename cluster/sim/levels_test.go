@@ -13,8 +13,8 @@ import (
 // levelRules selects safety rules to disable in the simulation of adaptive timing, which changes the lease
 // duration at run time. Each true field injects one bug.
 type levelRules struct {
-	// unstated injects a bug: a voter grants a long lease, but treats it as expired after its own, shorter
-	// lease duration. It can then support a new primary while the old one is still writing.
+	// The unstated flag injects a bug: a voter honors a lease for less time than it told the primary. It can
+	// then help elect a new primary while the old one is still writing.
 	unstated bool
 	// creditCurrent injects a bug: if the primary's lease duration changes while a renewal is in flight, the
 	// primary assumes that the voter granted the new duration.
@@ -22,24 +22,25 @@ type levelRules struct {
 	// creditAsked injects a bug: the primary assumes that it got the requested lease duration, even if the
 	// voter granted less.
 	creditAsked bool
-	// creditMargin injects a bug: the primary stops writing too close to the end of a long lease. It leaves
-	// only the allowance for clock drift that a short lease needs.
+	// creditMargin injects a bug: the primary's safety margin for clock drift does not grow with the lease
+	// duration. The primary may then stop writing too late.
 	creditMargin bool
-	// grantEarly injects a bug: a voter grants a longer lease before it has stored that duration on disk.
+	// grantEarly injects a bug: a voter raises its limit on lease durations before the new limit is on disk.
+	// After a crash, it may then underestimate how long its earlier leases last.
 	grantEarly bool
-	// grantUnstored injects a bug: a voter grants a longer lease although it failed to store that duration on
-	// disk.
+	// grantUnstored injects a bug: a voter raises its limit on lease durations although saving the new limit
+	// failed. After a crash, it may then underestimate how long its earlier leases last.
 	grantUnstored bool
 	// grantLowering injects a bug: a voter keeps granting long leases while it lowers the maximum lease
 	// duration stored on its disk.
 	grantLowering bool
 	// settingUnsaved injects a bug: a lease duration set with --timing is not stored on disk.
 	settingUnsaved bool
-	// shortStartWait injects a bug: a restarted voter supports a new primary too soon. It waits out only its
-	// configured lease duration, although it may have granted a longer lease before the restart.
+	// shortStartWait injects a bug: a restarted voter helps elect a new primary while a lease that it granted
+	// before the restart may still be valid. It wrongly assumes that no lease exceeds its configured duration.
 	shortStartWait bool
-	// shortDeposed injects a bug: a deposed primary supports a successor too soon. It waits out only its
-	// configured lease duration, although its own last lease may have been longer.
+	// shortDeposed injects a bug: a deposed primary helps elect a successor while its own lease may still be
+	// valid. It wrongly assumes that the lease did not exceed its configured duration.
 	shortDeposed bool
 	// askUnrecorded injects a bug: a primary asks the voters for a longer lease without first saving that
 	// duration to its own disk. After a restart, it then does not know how long its old lease may last.
@@ -50,15 +51,16 @@ type levelRules struct {
 	// lowerStarting injects a bug: just after a restart, a voter erases its note on disk that it has granted
 	// long leases. If it restarts again, it does not wait long enough for those leases to expire.
 	lowerStarting bool
-	// guardMargin injects a bug: the watchdog that stops writers at the end of a lease acts too late. It
-	// computes its delay from the node's current lease duration, instead of the duration that was actually
-	// granted.
+	// guardMargin injects a bug: the watchdog that stops writers after a lease expires can act too late. Its
+	// grace period scales with the node's latest lease setting, although the expiring lease may have been
+	// shorter.
 	guardMargin bool
-	// archiveFollows injects a bug: two hosts can disagree on when a lease stored in the archive expires. Each
-	// uses its own current lease duration, instead of a fixed duration that both share.
+	// archiveFollows injects a bug into two-host clusters, where the primary renews its lease by writing to the
+	// archive. Both hosts must assume the same fixed duration for that lease. With the bug, each uses its own
+	// current setting.
 	archiveFollows bool
-	// oldStarts injects a bug: a voter that has granted long leases can be restarted with an older lsnode
-	// binary. The older binary knows only short leases, so it supports a new primary too soon.
+	// oldStarts injects a bug: an older lsnode binary is allowed to start on a voter that has granted unusually
+	// long leases. The binary does not know about them, and helps elect a new primary before they expire.
 	oldStarts bool
 }
 
@@ -68,16 +70,18 @@ type levelCounts struct {
 	terms, longTerms, raised, lowered, failedWrites, crashedWrites, shortened, disagreed, refusedStarts int
 }
 
-// levelWorld is one simulation run in which the cluster's timing level, and with it the lease duration, changes
-// at arbitrary times. Nodes learn of a change late or never. The run borrows the event queue and the network
-// faults of [world]. It replaces Raft with the two guarantees that matter to leases: each new candidate gets a
-// higher epoch, and only the newest candidate can be promoted.
+// levelWorld is one simulation run in which the cluster's lease duration changes at arbitrary times. Nodes
+// learn of a change late or never.
+//
+// Raft is reduced to two guarantees: each new candidate gets a higher epoch, and only the newest candidate can
+// be promoted.
 type levelWorld struct {
 	*world
 	without levelRules
 	hosts   []*levelNode
 	voters  set
-	// archive casts the third vote if there are exactly two hosts, and is nil otherwise.
+	// The archive field models the object with which a two-host cluster simulates a tie-breaking voter. It is
+	// nil for other cluster sizes.
 	archive *levelArchive
 	// level selects the cluster's lease duration. Hosts learn of a change late or never.
 	level  lease.Level
@@ -144,8 +148,8 @@ func (w *levelWorld) delay(usual, rare time.Duration) time.Duration {
 	return w.between(0, usual)
 }
 
-// transmit delivers a message after a random delay, or loses it. A node's messages to itself get the same
-// treatment, because a primary's lease request to its own voter can also be delayed.
+// transmit delivers a message after a random delay, or loses it. This includes a node's messages to itself,
+// because even a local lease renewal can be delayed.
 func (w *levelWorld) transmit(from, to int, deliver func()) {
 	if !w.cut[from][to] && !w.chance(w.loss) {
 		w.after(w.delay(3*ms, 900*ms), deliver)

@@ -26,18 +26,19 @@ type levelNode struct {
 	up         bool
 	generation int
 	setting    levelSetting
-	// level selects the lease duration that this node uses. It may differ from the cluster's level.
+	// The level field is this node's choice among the predefined lease durations. Other nodes may be using a
+	// different one.
 	level lease.Level
 	voter *lease.Voter
-	// stored is the maximum lease duration that this voter knows to be saved on its simulated disk. It is zero
-	// while a write is in progress and after a failed write.
+	// The stored field is the limit on lease durations that this voter last saved to its simulated disk. It is
+	// zero while the disk's content is uncertain: during a write, and after a failed one.
 	stored time.Duration
 	// writing holds the data of the disk write in progress, or nil if there is none.
 	writing *levelRecord
 	// waitEnd is the time, on the node's clock, by which all leases from before its last restart have expired.
 	waitEnd time.Duration
-	// heldLong is the time, on the node's clock, by which the long leases that this voter has granted expire. A
-	// lease is long if it exceeds the node's configured duration.
+	// heldLong is when the last extended lease that this voter granted expires, on the node's clock. A lease is
+	// extended if the primary asked for more than this node's configured duration.
 	heldLong time.Duration
 	levelPrimary
 
@@ -50,8 +51,8 @@ type levelNode struct {
 // granted.
 type levelRecord struct {
 	lease time.Duration
-	// raised means that the stored lease duration exceeds the configured one. The voter then stores it in a
-	// file format that older binaries reject.
+	// The raised flag is set if the saved lease duration exceeds the configured one. An older binary would
+	// ignore the longer duration, so it must refuse to start.
 	raised bool
 }
 
@@ -81,8 +82,8 @@ func (n *levelNode) whileAlive(do func()) func() {
 	}
 }
 
-// call sends a request to another host. Whichever process runs there on arrival handles it; a host that is
-// down drops it.
+// call sends a request to another host. The request is dropped if that host is down when it arrives, but
+// survives a restart that completes in the meantime.
 func (n *levelNode) call(to *levelNode, handle func()) {
 	n.w.transmit(n.i, to.i, func() {
 		if to.up {
@@ -98,9 +99,8 @@ func (n *levelNode) chooseSetting() levelSetting {
 	case 0:
 		return levelSetting{fixed: true}
 	case 1:
-		// Simulate a downgrade to an older binary. Skip it if the disk still records a long lease from --timing
-		// wan. The older binary would not wait for such a lease to expire, and this model does not cover that
-		// case.
+		// Simulate a downgrade to an older binary, unless this node may have granted long leases under --timing
+		// wan. The older binary would not wait for those to expire, and this model does not cover that risk.
 		if n.record.raised || n.record.lease <= timing.Lease {
 			return levelSetting{fixed: true, old: true}
 		}
@@ -192,9 +192,8 @@ func (n *levelNode) maintainRecord() {
 	})
 }
 
-// finishWrite runs when a voter has finished trying to save a new limit on lease durations to its disk. The
-// arguments are the old and the new limit. A higher limit takes effect only if the write succeeded, unless the
-// test disables that safety rule.
+// finishWrite runs when a voter has finished trying to save a new limit on lease durations. A higher limit
+// normally takes effect only if the write succeeded, because the voter must still know it after a crash.
 func (n *levelNode) finishWrite(before, next time.Duration) {
 	switch {
 	case n.diskFails:
@@ -214,8 +213,8 @@ func (n *levelNode) finishWrite(before, next time.Duration) {
 	n.voter.Recorded(next)
 }
 
-// nextRecord returns the longest lease duration that the voter must remember across a restart. Some tests
-// inject a bug here, which lowers the result before earlier long leases have expired.
+// nextRecord returns the lease duration to save to disk, which tells a restarted voter how long its earlier
+// leases may last. Some injected bugs make the result too short.
 func (n *levelNode) nextRecord() time.Duration {
 	now, floor := n.clock(), n.level.Timing().Lease
 	next := n.voter.NextRecord(now, floor)

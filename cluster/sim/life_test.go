@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// life is one simulated cluster, either the original or one that was bootstrapped from the archive. A failover
-// is modeled as a single event, because other tests cover elections, leases and Raft.
+// The life type is one of several simulated clusters that share an archive. It models a failover as a single
+// event, because other tests cover elections, leases and Raft.
 type life struct {
 	number int
 	state  *state.State
@@ -20,12 +20,12 @@ type life struct {
 	// acked lists the acknowledged commits, in order. No failover may lose them.
 	acked []state.Position
 	key   []byte // key derived from this cluster's token, which proves ownership of the archive
-	// hidden makes this cluster unreachable for a new node that checks whether it still runs. The new node then
-	// assumes that the cluster is gone, and bootstraps a second one from the archive.
+	// The hidden flag makes this cluster unreachable while it keeps running. A new node may then conclude that
+	// the cluster is gone, and restore a second one from the archive.
 	hidden bool
 
-	// ownershipTTL simulates caching the answer to "does this cluster own the archive?". Each check decrements
-	// it, and the archive is read again when it reaches zero.
+	// ownershipTTL counts down the ownership checks until this cluster next reads the archive. Until then, the
+	// cluster assumes that it still owns the archive.
 	ownershipTTL    int
 	recordedMembers []owner.Member // members last recorded in the archive
 	recordedEpoch   uint64         // epoch last recorded in the archive
@@ -34,8 +34,8 @@ type life struct {
 
 const clusterID = "c"
 
-// startLife starts a simulated cluster whose only member is the given node, with the given log. The cluster's
-// epochs are all greater than the floor argument.
+// startLife starts a simulated cluster with a single node, which holds the given commits. The cluster uses only
+// epochs above the given number.
 func (a *archiveWorld) startLife(l *life, node string, floor uint64, log []state.Position) {
 	l.number, l.state, l.logs, l.hidden = len(a.lives), state.New(), map[string][]state.Position{}, a.rand.IntN(2) == 0
 	if l.key == nil {
@@ -62,9 +62,8 @@ func (l *life) apply(c state.Command) {
 
 func (l *life) members() []string { return slices.Sorted(maps.Keys(l.logs)) }
 
-// newNodeID returns a random node ID, avoiding hash collisions with earlier IDs. A recovered or restored
-// cluster derives its first epoch from a hash of the node ID. About one pair of IDs in 5,000 collides, which
-// could give two clusters the same epochs.
+// newNodeID returns a random node ID whose hash differs from those of all earlier IDs. A restored cluster
+// derives its first epoch from that hash, so a rare collision could give two clusters the same epochs.
 func (a *archiveWorld) newNodeID() string {
 	for {
 		id := fmt.Sprintf("n%08x", a.rand.Uint32())
@@ -170,9 +169,8 @@ func (a *archiveWorld) recover(l *life) {
 	a.promote(l, self)
 }
 
-// join adds a voter to the given cluster, unless there are five already. The voter copies its log from the
-// archive if the cluster owns the archive and the archive has every acknowledged commit. Otherwise it copies
-// the primary's log.
+// join adds a voter to the given cluster, up to a limit of five. The new voter gets its data from the archive
+// if that is usable and up to date, and otherwise from the primary.
 func (a *archiveWorld) join(l *life) {
 	if len(l.logs) == 5 {
 		return
@@ -189,8 +187,9 @@ func (a *archiveWorld) join(l *life) {
 	l.add(a.newNodeID(), log)
 }
 
-// rotate simulates replacing a cluster's secret token. The cluster's key for the archive is derived from the
-// token, so that key changes too. The cluster keeps its old key if the archive rejects the change.
+// rotate simulates replacing a cluster's token, which also changes the key that proves ownership of the
+// archive. The cluster keeps its old key if the change fails, for example because another cluster now owns the
+// archive.
 func (a *archiveWorld) rotate(l *life) {
 	next := fmt.Appendf(nil, "key %d", a.rand.Uint32())
 	began := l.state.Began()

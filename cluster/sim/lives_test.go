@@ -12,15 +12,14 @@ type lifeRules struct {
 	// noFloor injects a bug: an old cluster can keep writing to the archive after a new cluster was
 	// bootstrapped from it. The archive's minimum epoch, which should lock the old cluster out, is ignored.
 	noFloor bool
-	// newest injects a bug: an old cluster can take the archive back from the cluster that replaced it. The
-	// archive should go to the cluster that was created later. With the bug, a cluster's current epoch is used
-	// in place of the epoch in which it was created.
+	// The newest flag injects a bug: the archive goes to whichever cluster has the higher current epoch. It
+	// should go to the cluster that was created later, so that a replaced cluster cannot take it back.
 	newest bool
 	// sameEpochs injects a bug: the first epoch after a recovery or restore does not depend on the node's ID.
 	// Two clusters can then use the same epochs.
 	sameEpochs bool
-	// anyProof injects a bug: an old cluster can still change the secret key that grants write access to the
-	// archive, even after a newer cluster has replaced it.
+	// anyProof injects a bug: a cluster that no longer owns the archive can still change the archive's
+	// ownership key.
 	anyProof bool
 }
 
@@ -38,10 +37,11 @@ func (c *lifeCounts) add(d lifeCounts) {
 	c.rotated += d.rotated
 }
 
-// TestOneArchiveOneLife checks that only the newest of several clusters can own their shared archive. It
-// repeatedly bootstraps a new cluster from the archive while the earlier clusters keep running unnoticed. Any
-// of the clusters may fail over, undergo "lsnode recover", seed new members from the archive or rotate its
-// token. A restore must yield an unbroken chain of commits, and no failover may lose an acknowledged commit.
+// TestOneArchiveOneLife checks that only the newest of several clusters may write to their shared archive. It
+// repeatedly restores a new cluster from the archive while the earlier ones are unreachable but still running.
+//
+// Meanwhile the clusters fail over, add members, rotate tokens and undergo "lsnode recover". A restore must
+// yield an unbroken chain of commits, and no failover may lose an acknowledged commit.
 func TestOneArchiveOneLife(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

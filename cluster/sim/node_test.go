@@ -43,23 +43,23 @@ type node struct {
 	// floor is the highest epoch reported by a voter that rejected this node's candidacy. The next candidacy
 	// must exceed it.
 	floor uint64
-	// confirmed is set once this node has been in touch with a current Raft leader since it started, or has
-	// itself committed a candidacy as leader. Until then, its copy of the cluster state may be stale, so it
-	// must not truncate its log.
+	// The confirmed flag is set once this node has learned the cluster's latest epoch since starting. Before
+	// that, its copy of the cluster state may be stale, so it must not discard any commits.
 	confirmed bool
-	// minState lets this node tell when its copy of the cluster state has caught up. Element 0 is the highest
-	// epoch known to be assigned to any candidate. Element 1 is the epoch of the latest known primary. The copy
-	// is stale until it has reached both.
+	// minState holds two lower bounds for an up-to-date copy of the cluster state: one for State.Epoch, and one
+	// for State.Primary.Epoch. This node treats its copy as stale while either value is lower.
 	minState [2]uint64
 	settling uint64 // epoch of the newest primary that this node has started to follow
-	// settled is the epoch of the primary that this node follows. It is set only once the node has discarded
-	// the log entries that diverge from that primary's history.
+	// The settled field is the epoch of the primary that this node follows. It is updated when the node
+	// discards any commits that conflict with that primary's history.
 	settled uint64
 
 	primary
-	// writableUntil is the time, on the node's clock, until which the application can write although this node
-	// no longer acts as primary. After a crash, the database can stay writable until the lease expires. A sole
-	// voter leaves its database writable even when it steps down, because no other node can become primary.
+	// writableUntil is how long the database stays writable after this node stops acting as primary, as a time
+	// on the node's clock.
+	//
+	// After a crash, it is the lease's expiry time. When a sole voter steps down, it is infinite, because no
+	// other node can take over.
 	writableUntil time.Duration
 }
 
@@ -77,12 +77,12 @@ func (n *node) clock() time.Duration {
 	return n.offset + time.Duration(float64(n.w.now)*n.rate)
 }
 
-// call sends a message to the node with the given index. If that node was cloned, the message may go to the
-// clone instead.
+// call sends a message to the node with the given index. If the test runs a duplicate of that node from a
+// copied disk, the duplicate may receive the message instead.
 func (n *node) call(to int, deliver func(n *node)) { n.w.send(n, n.find(to), deliver) }
 
-// find returns the node to which this node sends messages for the given index. If the node with that index was
-// cloned, the result may be the original or the clone.
+// find returns the process that receives this node's messages for the given node number. In tests that start a
+// duplicate node from a copied disk, that may be the original or the duplicate.
 func (n *node) find(to int) *node {
 	if to == n.i {
 		return n
@@ -122,9 +122,10 @@ func (n *node) start() {
 	n.announce()
 }
 
-// crash stops the node and discards its unsynced data. On a primary, the application can keep writing until
-// the guard, a watchdog process, closes the database. The guard does so when the lease expires. Sometimes it
-// does so earlier and notifies the voters.
+// crash stops the node and discards its unsynced data.
+//
+// A crashed primary's application can keep writing until the lease expires. In some crashes, chosen at random,
+// a watchdog process stops it sooner and tells the voters that writes have ended.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]
@@ -192,11 +193,10 @@ func onLine(line state.Line, log []state.Position) []state.Position {
 	return log[:slices.Index(log, cut)+1]
 }
 
-// announce asks the Raft leader for the cluster's latest epochs, and retries until it gets a response. This
-// node uses them to tell when its own copy of the cluster state has caught up.
+// The announce method contacts the Raft leader to learn how far the cluster state has advanced, so that this
+// node can tell when it has caught up. It retries until it gets a response.
 //
-// A deposed leader might respond with stale values. The leader therefore first commits an empty entry, which
-// proves that it is still the leader.
+// The leader commits an empty entry before it responds, to prove that it has not been deposed.
 func (n *node) announce() {
 	if n.confirmed {
 		return
@@ -272,8 +272,8 @@ func (n *node) handlePositionRequest(to *node, epoch uint64, line state.Line) {
 		return
 	}
 	if to == n && n.soleVoter() {
-		// A sole voter does not have to wait for another node's lease to expire. Skip the wait by marking the
-		// previous primary as stopped.
+		// If this node is the only voter, no other node can be writing. Mark all earlier leases as ended, so
+		// that Ask does not wait for them.
 		n.voter.Fenced(line.Newest())
 	}
 	d := n.voter.Ask(n.clock(), epoch, line.Newest())

@@ -45,9 +45,10 @@ func (n *node) leadershipLost(term int) {
 	}
 }
 
-// stepDown ends this node's role as candidate or primary and closes the database to writers. If a quorum had
-// already responded to its candidacy, it tells the voters that it has stopped writing. A sole voter's database
-// stays writable.
+// stepDown ends this node's role as candidate or primary. It makes the database read-only, unless this node is
+// the only voter.
+//
+// A node that got far enough to request a lease also tells the voters that it has stopped writing.
 func (n *node) stepDown() {
 	epoch, wasPlanned := n.epoch, n.planned
 	n.w.tracef(n, "steps down in epoch %d", epoch)
@@ -147,9 +148,8 @@ func (n *node) requestPositions(epoch uint64) {
 	n.after(250*ms, func() { n.requestPositions(epoch) })
 }
 
-// handlePositionResponse records the log position that a voter has reported to this candidate. Once a quorum
-// has responded, the candidate continues its promotion from the most advanced position. If another node is
-// further ahead, the candidate may hand leadership to that node instead.
+// handlePositionResponse records a voter's log position for this candidate. Once a quorum has responded, the
+// candidate either catches up with the most advanced voter or hands leadership to a better node.
 func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []state.Position) {
 	if n.epoch != epoch || n.planned {
 		return
@@ -178,8 +178,9 @@ func (n *node) handlePositionResponse(epoch uint64, a promote.Answer, log []stat
 	n.advance(plan.Targets[db])
 }
 
-// advance starts renewing the lease, brings the log to the target position, and then commits the promotion.
-// These steps take simulated time, so other events can interleave.
+// advance finishes this candidate's promotion. The candidate requests the lease, catches up with the most
+// advanced voter, and records itself as primary through Raft. These steps take simulated time, so other events
+// can interleave.
 func (n *node) advance(target promote.Target) {
 	epoch, term := n.epoch, n.leading
 	var log []state.Position
@@ -221,8 +222,8 @@ func (n *node) leaseHeld() bool {
 	return n.holder.Valid(n.clock())
 }
 
-// superseded reports whether a newer Raft term has started since this node was elected. Another leader may then
-// have changed the set of voters, so this primary must stop counting quorums.
+// superseded reports whether a newer Raft term has started since this node was elected. Another leader may have
+// changed the voters by then, so this primary must not extend its lease or acknowledge commits.
 func (n *node) superseded() bool { return n.raft.term != n.leading && !n.w.rules.laterVoters }
 
 func (n *node) refresh() {
@@ -289,9 +290,8 @@ func (n *node) promises(epoch uint64) bool {
 
 // serve makes the database writable once this new primary holds the lease.
 //
-// If no voter had any data at the election, the cluster state may have no entry for the database in this epoch.
-// serve then first records that the database starts out empty. Without that entry, the new commits would later
-// look as if a failover had discarded them.
+// A commit survives later failovers only if the cluster state records where its epoch started. If that record
+// is missing because no voter had any data, serve first records an empty database.
 func (n *node) serve(epoch uint64) {
 	if n.epoch != epoch || n.open {
 		return
@@ -493,9 +493,8 @@ func (n *node) toggle(epoch uint64, node int) {
 
 // mayChange reports whether a node can be added or removed as a voter without risking acknowledged commits.
 //
-// A regular node can be added if it is responsive and has every acknowledged commit. Witnesses and the archive
-// voter join without data. Adding one of those, or removing any voter, is safe only if every resulting quorum
-// includes an up-to-date node.
+// A regular node can be added if it is responsive and has every acknowledged commit. For a removal, or to add a
+// voter without data such as a witness, every resulting quorum must include an up-to-date node.
 func (n *node) mayChange(voters set, node int) bool {
 	if n.w.rules.anyVoter {
 		return true

@@ -71,7 +71,8 @@ type raft struct {
 type change struct {
 	toggle int
 	term   int // Raft term of the requesting primary
-	// based is the Raft log index of the configuration that was current when the primary requested this change.
+	// The based field identifies the set of voters that the primary saw when it made this request. It is the
+	// Raft log index of that configuration.
 	based int
 	done  func()
 }
@@ -321,8 +322,8 @@ func (w *world) applyCommand(s *state.State, c state.Command) (*state.State, res
 	return next, result{epoch, err}
 }
 
-// forcePromote makes a candidate primary even if another node has since campaigned in a higher epoch. It
-// bypasses the checks in state.Apply, to inject a bug.
+// forcePromote injects a bug: it promotes a candidate without checking whether another node has since
+// campaigned in a higher epoch.
 func forcePromote(s *state.State, p state.Promote) *state.State {
 	next := *s
 	next.History = append(slices.Clone(s.History), state.Term{Epoch: p.Epoch, Node: p.Node, Start: p.Start})
@@ -339,9 +340,10 @@ func (n *node) propose(c *state.Command, done func(result)) {
 	}
 }
 
-// applyPendingChange appends the requested voter change to the Raft log. It waits until the newest
-// configuration and an entry of the leader's term are committed. It drops the request if the configuration or
-// the term has changed since the request was made.
+// applyPendingChange appends a requested voter change to the Raft log, once Raft's rules allow it. The previous
+// change must be committed, and the leader must have committed an entry in its current term.
+//
+// It drops the request if the voters or the term have changed in the meantime.
 func (n *node) applyPendingChange() {
 	r := &n.raft
 	voters, index := n.voters()

@@ -11,24 +11,23 @@ import (
 // They keep the removed hosts from replacing the recovered cluster when they return. Each true field
 // disables one rule.
 type recoveryRules struct {
-	// noPeerCheck injects a bug. Hosts that return after "lsnode recover" ran elsewhere should learn of it from
-	// the recovered host. With the bug, they skip that check and elect a primary of their own.
+	// noPeerCheck injects a bug: hosts that come back from an outage do not ask their peers whether "lsnode
+	// recover" has removed them. They may then elect a second primary.
 	noPeerCheck bool
 	// noArchiveCheck injects a bug. Hosts that return after "lsnode recover" ran elsewhere should learn of it
 	// from the archive. With the bug, they skip that check and elect a primary of their own.
 	noArchiveCheck bool
-	// epochDecides injects a bug. After "lsnode recover", the recovered host has the right to write to the
-	// archive. With the bug, the removed hosts regain that right just by reaching a higher epoch.
+	// epochDecides injects a bug: hosts that "lsnode recover" removed from the cluster can take over its
+	// archive just by reaching a higher epoch.
 	epochDecides bool
-	// refusalStays injects a bug. If "lsnode recover" is run while the old cluster still works, the recovered
-	// host may not write to the archive. That ban should end once the old hosts have joined the recovered host.
-	// With the bug, it is permanent.
+	// refusalStays injects a bug: a host stays locked out of the archive forever after "lsnode recover" was run
+	// on it by mistake. The lockout should end once all the other hosts have rejoined its cluster.
 	refusalStays bool
-	// ignoreLived injects a bug: a healthy cluster dissolves and joins a host on which "lsnode recover" was run
-	// by mistake.
+	// ignoreLived injects a bug: hosts accept their removal by "lsnode recover" even if their cluster never
+	// stopped working. They should treat the command as a mistake.
 	ignoreLived bool
-	// forgetMissed injects a bug: when "lsnode recover" is run a second time on a different host, it ignores
-	// the epoch of the first run. The two resulting clusters can then use the same epochs.
+	// forgetMissed injects a bug: "lsnode recover" ignores an earlier run of the command on another host. The
+	// two runs can then produce clusters with the same epochs.
 	forgetMissed bool
 }
 
@@ -36,9 +35,11 @@ type recoveryRules struct {
 // really occur.
 type recoveryCounts struct{ dropped, waited, unaware, yielded, refused, again int }
 
-// TestDroppedHostsReturn checks that one cluster remains after "lsnode recover", and that this cluster owns the
-// archive. One host is recovered, either while the others are down or by mistake while they still run. The
-// others then return together, while the recovered host and the archive fail and come back at random.
+// TestDroppedHostsReturn checks that a cluster that was split by "lsnode recover" ends up as one cluster again,
+// and owns the archive.
+//
+// The test runs the command on one host, either during an outage of the others or by mistake. The others then
+// return together, while that host and the archive fail at random.
 func TestDroppedHostsReturn(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

@@ -89,9 +89,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"a witness is no copy":                           {3, false, 0, rules{witnessCounts: true}},
 		"a witness comes once the others have caught up": {5, true, 352, rules{witnessAtOnce: true}},
 		"a sync waits for a majority of copies":          {4, true, 77, rules{fewCopies: true}},
-		// This case reproduces the lost commit of figure 8 in the Raft paper, which takes two bugs. First, a
-		// primary acknowledges a commit from an earlier epoch as soon as a quorum has it. Second, a later
-		// election prefers a log that a failover had discarded, and so overwrites that commit.
+		// This case reproduces the lost commit in figure 8 of the Raft paper. lsnode has two independent
+		// defenses against that loss, so the case disables both.
 		"only the epoch's own positions are counted, or only what is on the line competes": {3, false, 746, rules{olderEpochs: true, noLine: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -107,9 +106,10 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// TestEitherSuffices checks that two safety rules are redundant: acknowledged commits survive if only one
-// of them is disabled. One rule is that a primary acknowledges only commits of its own epoch, as in Raft.
-// The other is that a candidate ignores log entries that an earlier failover discarded.
+// TestEitherSuffices checks that each of these two safety rules protects acknowledged commits without the
+// other:
+//   - A primary acknowledges only commits of its own epoch, as in Raft.
+//   - A candidate ignores commits that an earlier failover discarded.
 func TestEitherSuffices(t *testing.T) {
 	for name, r := range map[string]rules{"line": {olderEpochs: true}, "epoch": {noLine: true}} {
 		t.Run(name, func(t *testing.T) {

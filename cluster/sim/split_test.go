@@ -12,9 +12,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// split models a cluster that "lsnode recover" has split in two. One side is the recovered host. The other is
-// the old hosts, which are still a quorum of the old configuration. An election is modeled as one event.
-// Production code handles the replicated state and the archive's ownership file, cluster.json.
+// The split type models a cluster that "lsnode recover" has divided in two. One side is the host that ran the
+// command. The other is the remaining hosts, which can still form a quorum.
+//
+// The model runs the real code for the cluster state and for archive ownership, but reduces an election to one
+// event.
 type split struct {
 	ctx    context.Context
 	rules  recoveryRules
@@ -23,9 +25,8 @@ type split struct {
 	store  *store.Memory
 	counts *recoveryCounts
 
-	// old and recovered are the two clusters that exist after "lsnode recover": the removed hosts, and the host
-	// that ran the command. When the clusters merge, the field of the absorbed cluster becomes nil. After a
-	// second recovery, only the newly recovered cluster remains.
+	// The old field is the cluster of hosts that "lsnode recover" removed. The recovered field is the cluster
+	// that the command created. Each becomes nil when its cluster ceases to exist.
 	old, recovered *side
 	// mistake is true if this simulation runs "lsnode recover" unnecessarily, while the original cluster still
 	// has a working primary.
@@ -52,14 +53,14 @@ type side struct {
 	up      bool
 	primary bool
 	heard   time.Time // time of the last contact with this cluster's primary; zero after a restart
-	// missed is set if this cluster has read in the archive that "lsnode recover" was run on another host. It
-	// identifies that recovery.
+	// The missed field describes a run of "lsnode recover" on another host, which these hosts have read about
+	// in the archive. It is zero if they know of none.
 	missed state.Recovery
-	// released means that this cluster runs an older release of lsnode. Before it elects a primary, that
-	// release does not check whether "lsnode recover" has run on another host.
+	// The released flag simulates hosts with an older lsnode version. They may elect a primary without checking
+	// whether "lsnode recover" has removed them from the cluster.
 	released bool
-	// epochOnly simulates how older releases decide which cluster may write to the archive: the higher epoch
-	// wins. This cluster can then displace a host that ran "lsnode recover".
+	// epochOnly simulates hosts with an older lsnode version, in which the higher epoch always wins the
+	// archive. Such hosts can take the archive over even after "lsnode recover" has removed them.
 	epochOnly bool
 }
 
@@ -81,9 +82,9 @@ func newSplit(ctx context.Context, seed uint64, r recoveryRules, counts *recover
 		s.advanceTime()
 	}
 	s.recovered = s.recover("recovered", s.old, hosts[0], 0)
-	// Sometimes simulate an older lsnode release, which lacks the checks for "lsnode recover" in elections and
-	// archive writes. The check in archive writes is chosen separately, because the hosts might be upgraded
-	// between an election and the next write.
+	// Sometimes simulate an older lsnode version, which ignores "lsnode recover" in both elections and archive
+	// writes. In half of those runs, archive writes use the new rules anyway, as if the hosts were upgraded
+	// after the election.
 	s.old.released = s.rand.IntN(3) == 0
 	s.old.epochOnly = s.old.released && s.rand.IntN(2) == 0
 	s.recovered.released = s.old.released && s.rand.IntN(2) == 0
@@ -142,9 +143,8 @@ func (s *split) heal() {
 	}
 }
 
-// elect tries to elect a primary in cluster x, as after a restart or failover. The hosts first check whether
-// "lsnode recover" on another host has replaced their cluster. If so, they join that host or wait for it, and
-// elect no primary.
+// elect simulates an election in cluster x, as after a restart or failover. No primary is elected if the hosts
+// discover that "lsnode recover" has removed them.
 func (s *split) elect(x *side) {
 	x.up, x.primary = true, false
 	var floor uint64
@@ -155,8 +155,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// These hosts run an older release, which cannot handle the news that "lsnode recover" has removed
-		// them. Their election stalls until the recovered host contacts them and makes them rejoin.
+		// The removed hosts run an older version, which cannot understand a peer's reply that they were
+		// removed. Their election makes no progress until the new cluster tells them to rejoin.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):
@@ -178,9 +178,10 @@ func (s *split) elect(x *side) {
 	s.promote(x, floor)
 }
 
-// waitsForArchived reports whether cluster x must wait instead of electing a primary. The cluster must wait if
-// the archive shows that "lsnode recover" on another host has replaced it. If the archive is down, the result
-// is based on the cluster's last read of the archive.
+// waitsForArchived reports whether the archive shows that "lsnode recover" has removed the hosts of cluster x.
+// They must then wait to rejoin the new cluster, instead of electing a primary.
+//
+// If the archive is down, the result comes from their last successful read.
 func (s *split) waitsForArchived(x *side) bool {
 	if s.rules.noArchiveCheck {
 		return false
@@ -205,9 +206,9 @@ func (s *split) droppedBy(x *side, r state.Recovery) bool {
 	return x.state.DroppedBy(r, x.heard, s.now)
 }
 
-// tellDropped models joining.TellDropped. After "lsnode recover", the recovered host contacts the hosts that
-// were removed, and they join its cluster. But if those hosts have had a primary ever since the recovery, the
-// recovered host joins them instead.
+// tellDropped simulates the new cluster inviting back the hosts that "lsnode recover" removed.
+//
+// If those hosts never stopped working, the command was a mistake. The new cluster then joins theirs instead.
 func (s *split) tellDropped() {
 	switch old, r := s.old, s.recovered; {
 	case !s.linked || !r.primary:
@@ -219,8 +220,8 @@ func (s *split) tellDropped() {
 	}
 }
 
-// merge moves the hosts of the first cluster into the second. If the first cluster has reached a higher epoch,
-// the second starts an even higher one beforehand.
+// merge moves the hosts of the first cluster into the second. Epochs must never go backward for those hosts, so
+// the second cluster starts a higher epoch first if necessary.
 func (s *split) merge(from, to *side) {
 	s.tracef("the %s side joins the %s side", from.name, to.name)
 	if from == s.old && s.mistake {
@@ -244,9 +245,10 @@ func (s *split) merge(from, to *side) {
 	}
 }
 
-// recoverAgain simulates running "lsnode recover" twice. The host that ran it first is now permanently lost, so
-// the operator runs it on another of the original hosts. The simulation does this only after those hosts have
-// learned of the first run from the archive.
+// recoverAgain simulates the permanent loss of the host that ran "lsnode recover". The operator then runs the
+// command on one of the other hosts.
+//
+// It does nothing until those hosts have read about the first recovery in the archive.
 func (s *split) recoverAgain() {
 	if s.old.missed.Epoch == 0 {
 		return
@@ -295,16 +297,15 @@ func (s *split) archive(x *side) {
 	}
 }
 
-// recoveryOf returns the facts about cluster x that decide whether it may write to the archive after "lsnode
-// recover". They include its own last recovery, whether it has run without interruption, and which hosts have
-// joined it.
+// recoveryOf describes cluster x to the production code that decides which cluster may write to the archive
+// after "lsnode recover".
 func (s *split) recoveryOf(x *side) owner.Recovery {
 	return owner.Recovery{
 		Epoch: x.state.Recovered, At: x.state.RecoveredAt,
 		Lived: func(at time.Time) bool { return x.state.LivedThrough(at, x.heard) },
 		Joined: func(names []string, since time.Time) bool {
-			// A zero time means that this cluster is banned from the archive, because other hosts were still
-			// writing there. The ban ends once all those hosts have joined this cluster.
+			// A zero time is passed when this cluster is locked out of the archive because the named hosts were
+			// still using it. The lockout ends once they are all members of this cluster.
 			if since.IsZero() {
 				return !s.rules.refusalStays && x.state.HasJoined(names, since)
 			}
@@ -329,8 +330,8 @@ func (s *split) promote(x *side, floor uint64) {
 	s.tracef("the %s side has a primary in epoch %d", x.name, x.state.Epoch)
 }
 
-// crash stops all hosts of cluster x. If x is the original cluster, the simulation from then on treats "lsnode
-// recover" as justified. After a crash, that cluster can no longer prove that it was healthy all along.
+// crash stops all hosts of cluster x. Once the original cluster has crashed, the test no longer expects it to
+// prevail over the cluster that "lsnode recover" created.
 func (s *split) crash(x *side) {
 	s.tracef("the %s side stops", x.name)
 	x.up, x.primary, x.heard = false, false, time.Time{}

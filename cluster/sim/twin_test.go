@@ -9,21 +9,20 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// twins describes a node whose disk, including its Raft vote and promised epoch, was cloned while it ran.
-// The clone runs too, so two instances have the same node ID.
+// The twins type tracks a node that runs twice under the same ID, because a second process was started from a
+// copy of its disk.
 type twins struct {
 	copy *node
-	// home is the process that owns the cloned node's registered network address. It can be the original or the
-	// clone.
+	// home is the process whose address the cluster has on record for the duplicated node ID. It can be the
+	// original or the copy.
 	home *node
-	// generation is the original node's start count at the time it was cloned. The test expects the clone to be
-	// detected only while that count is unchanged, that is, until the original restarts. Zero means that
-	// detection is not expected at all.
+	// generation identifies the run of the original node during which its disk was copied. The test expects the
+	// cluster to detect the duplicate only until that run ends. Zero means that detection is not expected.
 	generation int
 }
 
-// clone copies node i's disk and starts the copy at a separate network address. The watched flag means that
-// some node can always reach both instances.
+// clone copies node i's disk and starts the copy at a separate network address. Pass true if some node can
+// always reach both processes; the test then expects the duplicate to be detected.
 func (w *world) clone(i int, watched bool) {
 	o := w.nodes[i]
 	c := newNode(w, i, o.raft.entries)
@@ -44,9 +43,9 @@ func (n *node) reaches(m *node) bool {
 	return m.up && !n.w.cut[n.netIndex][m.netIndex] && !n.w.cut[m.netIndex][n.netIndex]
 }
 
-// instance returns the process that n talks to when it contacts node i. If node i's disk was cloned, two
-// processes have that identity. instance then prefers one that n can reach, and breaks ties in favor of the
-// node's registered address.
+// instance returns the process that answers when n contacts node i. If a duplicate of node i is running,
+// instance prefers a process that n can reach. If both are reachable, it picks the one whose address the
+// cluster has on record.
 func (n *node) instance(i int) *node {
 	t := n.w.twins
 	if t == nil || t.copy.i != i {
@@ -109,9 +108,8 @@ func (n *node) checkDuplicates() {
 	}
 }
 
-// watchLeader periodically checks whether this node has lost contact with the Raft leader for a long time. If
-// so, the node announces itself to the leader again, as at startup. The leader then checks whether another
-// running process has the same node ID.
+// watchLeader makes this node introduce itself to the Raft leader again after a long silence. The leader may
+// have been talking to a duplicate with the same node ID, and can then detect the conflict.
 func (n *node) watchLeader() {
 	n.after(300*ms, func() {
 		if n.confirmed && !n.raft.leader && n.w.now-n.raft.heard > 5*raftTimeout {
@@ -122,9 +120,10 @@ func (n *node) watchLeader() {
 	})
 }
 
-// checkCloneVote is called whenever n votes or grants a lease. It reports a violation if n runs on a cloned
-// disk and the cluster should have noticed the duplicate. The cluster is expected to notice if a third node can
-// reach both the clone and the original, and the original has not restarted since the cloning.
+// checkCloneVote reports a violation if n is a duplicate node that should have been stopped before it could
+// vote or grant a lease.
+//
+// Detection is expected only while the original has not restarted and some third node can reach both.
 func (n *node) checkCloneVote(what string) {
 	t := n.w.twins
 	if t == nil || n != t.copy || n.w.nodes[n.i].generation != t.generation {
@@ -157,9 +156,8 @@ func newTwinWorld(seed uint64, watched bool, r rules) *world {
 	return w
 }
 
-// observedFaults repeatedly injects faults into a simulation in which node 0 gets cloned. The faults are broken
-// links, crashes of node 2 and forced elections. Node 1 keeps all its links, so it can detect that node 0 runs
-// twice.
+// observedFaults repeatedly breaks links, crashes node 2 and forces elections, in a test that starts a
+// duplicate of node 0. Node 1 keeps all its links, so that it can see both the original and the duplicate.
 func (w *world) observedFaults() {
 	witness, other := w.nodes[1], w.nodes[2]
 	if w.twins != nil && w.cut == [len(ids)][len(ids)]bool{} {

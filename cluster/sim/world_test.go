@@ -43,17 +43,17 @@ type rules struct {
 	// olderEpochs disables a safety rule: that a primary acknowledges only commits of its own epoch. The
 	// primary then acknowledges an earlier epoch's commit as soon as a quorum has it.
 	olderEpochs bool
-	// noCut injects a bug: a voter reports its whole log to a candidate. It should leave out entries that an
-	// earlier failover excluded from the cluster's history.
+	// noCut injects a bug: a voter reports commits to a candidate although an earlier failover discarded them.
+	// A voter still holds such commits if it has not truncated its log yet.
 	noCut bool
-	// noLine disables a safety rule: that nodes drop the log entries that a failover excluded from the
-	// cluster's history. A candidate then picks the best log by epoch and transaction ID alone, as in Raft.
+	// noLine disables a safety rule: commits that a failover discarded stay in the nodes' logs and count in
+	// later elections. The log with the highest epoch and transaction ID then wins, as in Raft.
 	noLine bool
 	// anyCandidacy injects a bug: a candidate can be promoted although another has since campaigned in a higher
 	// epoch.
 	anyCandidacy bool
-	// unconfirmed injects a bug: a restarted node truncates its log based on a replicated state that may be
-	// stale.
+	// The unconfirmed flag injects a bug: a restarted node trusts its copy of the cluster state without first
+	// checking with the Raft leader. A stale copy can make it discard valid commits.
 	unconfirmed bool
 	// syncStart injects a bug: the primary ignores voter changes when it counts a commit's quorum. It keeps
 	// using the voters from the start of its epoch.
@@ -67,8 +67,8 @@ type rules struct {
 	// anyVoter injects a bug: the primary adds and removes voters without checking that enough of them are up
 	// to date.
 	anyVoter bool
-	// unguarded injects a bug: Raft adds or removes a voter even if the voter set has changed since the primary
-	// made the request.
+	// The unguarded flag injects a bug: Raft applies a pending voter change even if another one took effect
+	// first. The primary's safety check for the pending change is then outdated.
 	unguarded bool
 	// laterVoters injects a bug: a deposed primary keeps counting quorums for its lease and its commits, using
 	// a voter set that a later Raft leader may have changed.
@@ -82,21 +82,20 @@ type rules struct {
 	participateEarly bool
 	// witnessCounts injects a bug: a witness counts toward a commit's quorum although it stores no data.
 	witnessCounts bool
-	// witnessAtOnce injects a bug: a witness becomes a voter without a check that enough of the existing voters
-	// are up to date.
+	// witnessAtOnce injects a bug: a witness becomes a voter before the other voters have caught up. A witness
+	// stores no data, so it can then help elect a node that lacks acknowledged commits.
 	witnessAtOnce bool
 	// archiveAtOnce injects a bug: the archive becomes the third voter of a two-host cluster before both hosts
 	// are up to date.
 	archiveAtOnce bool
-	// recordFirst injects a bug: the archive is removed as a voter in the wrong order. Its data is erased
-	// first, while Raft still counts it toward quorums.
+	// recordFirst injects a bug: when the archive stops serving as a tie-breaking voter, the commits it holds
+	// are erased too early. Raft still counts it toward quorums at that point.
 	recordFirst bool
 	// sameHost injects a bug: after an empty host replaces an old one, the primary assumes that the new host
 	// has the old host's commits.
 	sameHost bool
-	// fewCopies injects a bug: in a cluster with a witness, the primary acknowledges a commit that is on too
-	// few replicas. With four voters, for example, it accepts two replicas instead of three. A later change of
-	// voters can then lose the commit.
+	// fewCopies injects a bug: in a cluster with a witness, the primary acknowledges a commit that only half of
+	// the voters have, instead of a majority. A later change of voters can then lose the commit.
 	fewCopies bool
 }
 
@@ -182,9 +181,8 @@ type world struct {
 	committed []entry
 	states    []*state.State
 	results   []result
-	// reinitialized is set if a primary has recreated the database from scratch during the current election.
-	// The candidate may have chosen a position in the old database, which no longer exists. A rejected
-	// promotion is then expected, and is not reported as a violation.
+	// reinitialized is set if the primary has recreated the database as empty during the current election. The
+	// candidate may still hold the old data, so a rejected promotion is then not a violation.
 	reinitialized bool
 
 	acked     map[state.Position]bool
@@ -326,9 +324,8 @@ func (d *deafness) at(now time.Duration, nodes int) int {
 	return d.node
 }
 
-// sendRaft sends a Raft message. In some runs, one node at a time misses all Raft messages but still receives
-// other traffic. That models a failure of Raft's separate connections, in which a leader can learn late that it
-// was deposed.
+// sendRaft sends a Raft message. In some runs, one node at a time loses its incoming Raft messages but still
+// receives all other traffic. A leader can then learn late that it was deposed.
 func (w *world) sendRaft(from, to *node, deliver func(n *node)) {
 	if from.participates && (w.deaf == nil || w.deaf.at(w.now, len(w.nodes)) != to.i) {
 		w.send(from, to, func(n *node) {

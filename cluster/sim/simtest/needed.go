@@ -6,12 +6,11 @@ import (
 	"testing"
 )
 
-// Needed checks that a safety rule is necessary: it fails the test unless some seed causes a violation. The run
-// function simulates one seed with the rule disabled, and returns the violation or "".
+// The Needed function fails the test unless disabling a safety rule causes a violation for some seed. The
+// callback simulates one seed without the rule, and returns the violation or "".
 //
-// The found argument is a seed known to cause a violation, and is tried first. If it causes none, Needed tries
-// the seeds 0 to search-1 and logs the first that causes one. With LSNODE_LONG=1, Needed starts directly with
-// that search.
+// The first number is a seed known to cause a violation. If it no longer does, Needed searches from seed 0 and
+// logs a replacement. The second number limits how many seeds it tries. LSNODE_LONG=1 forces the search.
 func Needed(t *testing.T, found, search uint64, run func(seed uint64) (violation string)) {
 	t.Helper()
 	shown := func(seed uint64) bool {

@@ -9,9 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// held prepares a transaction log for storage in the simulated object store. To keep the model small, the
-// result is only a reference: the log's end position. The transactions are kept in w.contents, where readers
-// look them up.
+// The held method converts a list of transactions into the value that is written to the simulated object store.
+// For simplicity, that value identifies only the last transaction. Readers look up the full list in w.contents.
 func (w *world) held(data []txn) archivevoter.Held {
 	if len(data) == 0 {
 		return archivevoter.Held{}
@@ -25,9 +24,8 @@ func (w *world) contentsOf(r archivevoter.Record) []txn {
 	return w.contents[uint64(r.Held["app"].End().Checksum)]
 }
 
-// askArchive sends this host's next request to the archive, which is the third voter. Becoming primary takes
-// two steps: winning the Raft election, and then collecting the voters' log positions. askArchive sends the
-// request for the current step. Outside those steps, it replicates the leader's Raft log.
+// askArchive sends this host's next request to the object store, which serves as the cluster's third voter.
+// Depending on the host's phase, it requests a vote, asks which commits are stored, or replicates the Raft log.
 func (h *host) askArchive(now time.Duration) {
 	if h.busy || now < h.archiveNext {
 		return
@@ -74,9 +72,8 @@ func (h *host) askArchive(now time.Duration) {
 		if !h.selfYes && h.handlePositionRequest(epoch, h.newest()) {
 			h.selfYes = true
 		}
-		// Asking the archive for its log position also cancels any lease that this host holds there from an
-		// earlier epoch. Wait until this host's databases are read-only, so that it cannot write without a
-		// lease.
+		// Wait until this host's databases are read-only. The request below shuts out earlier primaries by
+		// erasing their lease from the object store, and that lease may be this host's own.
 		if !h.selfYes && !rules.askEarly {
 			return
 		}
@@ -97,8 +94,8 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// applyTermRule normally returns r unchanged. If the test has disabled the Raft term check (rules.noTerm), it
-// returns a copy of r with the term and vote cleared, so that the check always passes.
+// applyTermRule returns the third voter's stored state, normally unchanged. If the test injects the noTerm bug,
+// it returns a copy without the Raft term and vote, so that requests from outdated terms succeed.
 func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r
@@ -108,9 +105,10 @@ func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	return &free
 }
 
-// write replicates the leader's Raft log to the archive, which is the third voter. During promotion, the same
-// request also acquires the lease, which the host needs before it can become primary. On a primary, the request
-// renews the lease and stores the host's durable transactions.
+// write sends this leader's Raft log to the object store, which serves as the cluster's third voter.
+//
+// From promotion onward, each such request also renews the lease. Once the host is primary, the request carries
+// its durable transactions too.
 func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, archivevoter.Record) bool) {
 	rules := &h.w.rules
 	term, epoch, log, was, attempt := h.term, h.epoch, h.log, h.phase, h.attempt
@@ -175,9 +173,10 @@ func (h *host) writeUnconditionally(data []txn, attempt int) {
 	})
 }
 
-// lift copies missing Raft entries from the archive, which is the third voter. In Raft, only a leader may send
-// entries, but an object store cannot campaign. The host therefore acts on the archive's behalf: it records the
-// archive as leader of a new term, copies its log, and then campaigns again.
+// lift lets this host catch up when the object store, which serves as the third voter, has a newer Raft log.
+//
+// Raft accepts entries only from a leader. The host therefore pretends that the store has won a new term,
+// copies the log, and then campaigns again.
 func (h *host) lift() {
 	rules := &h.w.rules
 	own, index, last := h.term, uint64(0), uint64(0)
@@ -190,8 +189,8 @@ func (h *host) lift() {
 	},
 		func(v archivevoter.Verdict, ok bool, r archivevoter.Record, _ time.Duration) {
 			term := max(own, r.Raft.Term) + 1
-			// The host is about to replace its Raft log with the archive's copy. Its own term and log may have
-			// advanced during the request, so check again that the copy is newer.
+			// Check again that the log read from the object store is newer than this host's. The host's term
+			// and log may have advanced while it waited for the store.
 			if !ok || v != archivevoter.Write || h.term >= term || atLeastAsNew(h.log, r.Raft.Entries) && !h.w.rules.blindCopy {
 				return
 			}
