@@ -143,7 +143,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	peers, token := n.Peers, n.TokenFile
 	n.Kill()
 	w.must(os.RemoveAll(n.DataDir))
-	// Without peers to join, the test harness starts the node with "lsnode run" instead of "lsnode join".
+	// Make the node try to start a new cluster. Without peers, the harness uses "lsnode run" instead of "lsnode
+	// join".
 	n.Peers, n.TokenFile = nil, ""
 	w.must(n.Start())
 	for output := ""; !strings.Contains(output, "join") || !strings.Contains(output, "release"); time.Sleep(10 * time.Millisecond) {
@@ -160,8 +161,8 @@ func TestFencedCopyStartsNoCluster(t *testing.T) {
 	}
 	checkReadOnly(t, n)
 
-	// "lsnode run" refused the leftover replica and did not bootstrap a new cluster, so the node can still join
-	// the original one. Joining needs --replace to overwrite that replica.
+	// The node must still be able to rejoin its old cluster. It needs --replace, because its old database file
+	// is still there.
 	n.Kill()
 	n.Peers, n.TokenFile = peers, token
 	n.Args = append(n.Args, "--replace")

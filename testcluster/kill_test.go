@@ -88,9 +88,8 @@ var activities = map[string]activity{
 		}},
 }
 
-// waitUncaptured waits for the given application to make commits that are not replicated. The caller must have
-// suspended lsnode on the application's host. The wait ends after five more commits, or when a write is refused
-// because the node's watchdog process has made the database read-only.
+// waitUncaptured lets an application make a few commits while lsnode is suspended and cannot replicate them. It
+// returns early if a write is refused. The caller suspends lsnode.
 func (w *world) waitUncaptured(bank *app.Child) {
 	w.t.Helper()
 	from := bank.Last()

@@ -150,7 +150,7 @@ func serve(t *testing.T, n *Network, host int) {
 // for a busy machine.
 func reach(n *Network, from, to int) error { return connect(n, from, to, 30*time.Second) }
 
-// attempt is like reach for connections that are expected to fail. Its timeout is short, but still several
+// The attempt function tries a connection that is expected to fail. Its timeout is short, but still several
 // times what a successful connection takes.
 func attempt(n *Network, from, to int) error { return connect(n, from, to, 500*time.Millisecond) }
 

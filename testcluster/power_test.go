@@ -22,8 +22,8 @@ import (
 type powerCluster struct {
 	*world
 	cut map[int64]bool // worker IDs of the writers whose host lost power
-	// sealed holds the commits that must survive any later power failure. A commit qualifies if a node
-	// confirmed that a quorum has it on disk, or if the test read it from a primary that kept its power.
+	// sealed holds the commits that the test requires to survive any later power failure. A quorum has
+	// confirmed them, or they were visible on a primary that stayed up.
 	sealed map[oracle.Key]bool
 }
 
@@ -40,11 +40,10 @@ func (p *powerCluster) host(n *testcluster.Node) *testcluster.Host {
 // chance returns true with probability 1/n.
 func (p *powerCluster) chance(n int) bool { return p.rng.IntN(n) == 0 }
 
-// startSyncing repeatedly sends n a sync request, which waits until a quorum has all earlier commits on disk.
-// The record argument is the path of the file in which an application lists its commits.
+// startSyncing repeatedly asks a node to make its commits durable on a quorum. The returned function stops this
+// and lists the commits known to be durable.
 //
-// The returned function stops the requests and returns the commits that the file listed before the last
-// successful request. Those commits must survive a power failure.
+// The path names the file in which the application logs its commits.
 func (p *powerCluster) startSyncing(n *testcluster.Node, record string) (sealed func() []oracle.Key) {
 	var (
 		wg   sync.WaitGroup
@@ -202,15 +201,13 @@ func (p *powerCluster) quarantineEntries() (all []quarantineEntry) {
 	return all
 }
 
-// checkQuarantineEntry checks that a database copy in a node's quarantine directory contains every commit that
-// the node had logged. It also records each writer's last commit in that copy in the newest map.
+// checkQuarantineEntry checks that a quarantined database has every commit that its node had logged. It also
+// updates the given map with each writer's last commit.
 //
-// The check counts rows. In this test, every transaction adds a row, except the first one of each epoch. For
-// example, a node that had logged transaction 100 in epoch 3 must have at least 97 rows.
+// The check counts rows: each transaction adds one, except the first of an epoch.
 //
-// The count is skipped if the cluster has nonvoters, or if the cluster has all of the node's logged commits. In
-// the latter case the file was saved just as the power failure left it, so it may lag behind the log although
-// nothing was lost.
+// The count is skipped for clusters with nonvoters. It is also skipped if no logged commit was lost, because
+// the saved file may then lag behind the log.
 func (p *powerCluster) checkQuarantineEntry(e quarantineEntry, newest map[int64]int64) {
 	p.t.Helper()
 	got, err := oracle.Rows(p.ctx, e.path)
@@ -293,13 +290,12 @@ func (p *powerCluster) allFail() {
 	p.finish(early...)
 }
 
-// TestPowerFails checks which commits survive when the primary, a follower or all hosts lose power. The
-// application commits without fsync, so recent commits may be lost. Two kinds of commit must survive:
-//   - commits that a quorum has confirmed
-//   - commits that were visible on a primary that did not lose power
+// TestPowerFails checks which commits survive when the primary, a follower or all hosts lose power.
 //
-// If the cluster loses a commit that one node has in its transaction log, that node must save the commit in its
-// quarantine directory. That holds even if the commit is missing from the node's database file.
+// The application does not fsync, so recent commits may be lost. A commit must survive if a quorum confirmed
+// it, or if it was visible on a primary that stayed up.
+//
+// A lost commit that reached a node's transaction log must end up in that node's quarantine directory.
 func TestPowerFails(t *testing.T) {
 	t.Parallel()
 	p := newPowerCluster(t, time.Duration(pick(4, 40))*time.Minute, testcluster.Options{Args: calm})

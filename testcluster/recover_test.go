@@ -12,9 +12,11 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// TestRecoverLostMajority checks "lsnode recover" after the loss of two of three nodes, one of them with its
-// data directory. The survivor must serve alone with all the data it had. The former primary must then rejoin
-// automatically, and save the commits that the survivor lacks in its quarantine directory.
+// TestRecoverLostMajority checks "lsnode recover" after two of three nodes fail. The survivor must serve alone
+// with all the data it had.
+//
+// When the former primary returns, it must rejoin automatically and quarantine the commits that the survivor
+// lacks.
 func TestRecoverLostMajority(t *testing.T) {
 	t.Parallel()
 	w := started(t, 4*time.Minute, testcluster.Options{Args: calm})

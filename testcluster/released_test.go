@@ -16,8 +16,8 @@ import (
 // release's data and run in a cluster with it.
 const released = "830b9ae"
 
-// releasedCluster is a cluster created by the released version and unpacked from testdata, including its
-// data directories, databases and archive. The nodes' addresses are stored in that data, so they are fixed.
+// releasedCluster is a cluster unpacked from testdata, where the first supported release of lsnode left its
+// files. The nodes must reuse the addresses stored in those files.
 type releasedCluster struct {
 	*testcluster.Cluster
 	t   *testing.T

@@ -13,11 +13,10 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// TestRotationRevokesOpenRequests checks that a token rotation ends the open change stream and transaction of a
-// client that has only the old token.
+// TestRotationRevokesOpenRequests checks that rotating the cluster token cuts off a client that has only the
+// old token. Its open transaction ends, and so does its stream of row changes.
 //
-// A second client reads the current token from the data directory. Its open transaction must survive another
-// rotation and commit. Both clients connect through a follower.
+// A client that picks up the new token keeps its transaction.
 func TestRotationRevokesOpenRequests(t *testing.T) {
 	t.Parallel()
 	const db = testcluster.DatabaseName

@@ -103,8 +103,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 		a.must(err)
 		to = url.Values{"timestamp": {s.Archived(testcluster.DatabaseName).At}}
 	}
-	// The rollback target is now fixed. Note which commits exist so far, and let the writers add more. The
-	// rollback must undo at least as many commits as they add.
+	// Let the writers make more commits after the rollback target. Count them, so that the test can check that
+	// they are undone.
 	before := committed()
 	a.waitMore(bank, 50)
 	a.waitMore(mixed, 20)

@@ -308,8 +308,8 @@ func (w *world) another(not *testcluster.Node) *testcluster.Node {
 // killInPhase waits until a token rotation is stalled in the given phase, and then kills and restarts the
 // primary.
 //
-// The away argument is a node that the caller has killed in order to stall the rotation. killInPhase restarts
-// that node as well. If the argument is nil, the rotation must be stalled on the archive instead.
+// The caller stalls the rotation by killing another node or by making the archive unavailable. It passes the
+// killed node, if any, to be restarted too.
 func (a *archived) killInPhase(phase string, primary, away *testcluster.Node) {
 	a.t.Helper()
 	_, err := primary.WaitFor(a.ctx, "phase "+phase, func(s testcluster.Status) bool {

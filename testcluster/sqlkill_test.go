@@ -137,11 +137,11 @@ func (m *sqlCluster) otherVoters(but *testcluster.Node) []*testcluster.Node {
 	return slices.DeleteFunc(slices.Clone(m.Nodes[:3]), func(n *testcluster.Node) bool { return n == but })
 }
 
-// TestSQLWhenPrimaryIsKilled checks the result that a client gets when the primary is killed:
-//   - before the statement is sent: success;
-//   - within a transaction: TransactionLost;
-//   - while the statement is writing: OutcomeUnknown;
-//   - together with a second voter: NoPrimary.
+// TestSQLWhenPrimaryIsKilled checks the result that a client gets in each of these cases:
+//   - The primary dies before the statement is sent: success.
+//   - The primary dies within a transaction: TransactionLost.
+//   - The primary dies while the statement is writing: OutcomeUnknown.
+//   - The primary and a second voter both die: NoPrimary.
 func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -167,9 +167,11 @@ func TestSQLWhenPrimaryIsKilled(t *testing.T) {
 	m.checkOutcome("nobody", (&sqlStream{w: m.world}).run(m.replica, addKey("nobody", 1)), hrana.NoPrimary)
 }
 
-// TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The client
-// must learn whether the commit survived. If the other voters were dead, the commit must be lost. If they
-// were suspended, it may survive, because they can read it from their socket buffers when they resume.
+// TestSQLWhenKilledBeforeMajority kills the primary after a commit but before a quorum has it. The client must
+// learn whether the commit survived.
+//
+// To delay the quorum, the test first kills or suspends the other voters. Suspended voters may still find the
+// commit in their socket buffers.
 func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 	t.Parallel()
 	m := newSQLCluster(t)
@@ -181,9 +183,8 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 		{"dead", func(n *testcluster.Node) error { n.Crash(); return nil }, m.StartNode, []string{hrana.TransactionLost}},
 		{"stopped", (*testcluster.Node).Stop, (*testcluster.Node).Cont, []string{done, hrana.TransactionLost}},
 	} {
-		// The client may legitimately get OutcomeUnknown, which does not show whether its commit survived. For
-		// example, the primary may die before it reports the commit's position, or the election may take too
-		// long. In that case, repeat the scenario, up to four tries in all.
+		// The test needs a definite result, but unlucky timing, such as a slow election, can leave the commit's
+		// outcome unknown. Try up to four times.
 		for try := 1; ; try++ {
 			key, old := fmt.Sprint(voters.are, try), m.primary()
 			s := m.open(m.replica, key)
@@ -197,8 +198,8 @@ func TestSQLWhenKilledBeforeMajority(t *testing.T) {
 				})
 			})
 			old.Kill()
-			// This nonvoting replica may have received the dead primary's last commit. Suspend it, so that the
-			// voters cannot fetch that commit from it.
+			// Suspend the nonvoting replica during the election. Otherwise it could supply the commit that this
+			// test is trying to lose.
 			m.must(m.replica.Stop())
 			for _, n := range m.otherVoters(old) {
 				m.must(voters.back(n))

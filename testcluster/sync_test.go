@@ -71,9 +71,8 @@ type syncClients struct {
 	ends  []error // final result of each finished client; guarded by mu
 }
 
-// startSyncClients starts the given number of clients on n. Each client inserts rows and syncs after each
-// insert, until its first error. The argument named most limits the rows per client; 0 means no limit. The
-// shared counter supplies the row numbers.
+// startSyncClients starts clients on n that insert uniquely numbered rows, waiting for a quorum after each one.
+// A client stops at its first error or at the row limit; 0 means no limit.
 func (w *world) startSyncClients(n *testcluster.Node, count, most int, next *atomic.Int64) *syncClients {
 	w.t.Helper()
 	c := &syncClients{grown: make(chan struct{})}
@@ -299,8 +298,8 @@ func TestVotersUnderSyncs(t *testing.T) {
 	w.checkRows(w.primary(first), rows)
 }
 
-// TestSwitchoverUnderSyncs checks that a switchover to any voter succeeds under a continuous stream of
-// syncs. A sync does not wait for every voter, so the target may be lagging.
+// TestSwitchoverUnderSyncs checks that a switchover to any voter succeeds while clients keep committing and
+// waiting for a quorum. The target may be lagging, because a quorum need not include it.
 func TestSwitchoverUnderSyncs(t *testing.T) {
 	t.Parallel()
 	w := started(t, 2*time.Minute, testcluster.Options{Args: calm})

@@ -30,8 +30,8 @@ func twoHostOptions() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
-// waitVoting waits until the cluster has settled and the archive is ready to act as the third voter, so that
-// either host may fail. It returns the primary and the other node.
+// waitVoting waits until a two-host cluster can survive the loss of either host, with the archive's object
+// store as tiebreaker. It returns the primary and the other node.
 func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))
@@ -162,8 +162,8 @@ func TestTwoHostsLost(t *testing.T) {
 	o.Args = append(slices.Clone(o.Args), "--archive-interval", "10m", "--archive-compaction", "1h,2h")
 	a := &twoHosts{onS3: newOnS3(t, 4*time.Minute, o)}
 	a.startAll()
-	// Force the first upload to the archive, which is otherwise ten minutes away. The archive's object store
-	// serves as this cluster's third voter, but only after that upload.
+	// Force an upload now instead of in ten minutes. The cluster cannot fail over with two hosts until it has
+	// written to the archive.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()
@@ -177,9 +177,8 @@ func TestTwoHostsLost(t *testing.T) {
 	first.Crash()
 	end()
 	a.must(second(a.WaitPrimary(a.ctx, first)))
-	// Sync more rows while one host is down. The archive is the third voter, so it must store each commit to
-	// form a quorum. The rows reach the archive in no other way, because no periodic upload is due during this
-	// test.
+	// With one host down, a commit is confirmed only once the archive stores it. No periodic upload is due, so
+	// restoring these rows proves that this happened.
 	end = a.syncRows(last, 20)
 	last.Crash()
 	end()
@@ -200,10 +199,11 @@ func TestTwoHostsLost(t *testing.T) {
 	t.Logf("%d rows are synced", len(a.rows))
 }
 
-// TestNewDatabaseWithOneHost creates a database while one of two hosts is down, and syncs it before any
-// periodic upload to the archive. The archive is the third voter, so it must then store the whole database to
-// form a quorum. The other host, a restore and a newly bootstrapped cluster must each be able to get the
-// database from the archive.
+// TestNewDatabaseWithOneHost creates a database while one of two hosts is down. The archive stands in for the
+// missing host, so confirming a commit must store the whole new database there.
+//
+// The other host, a restore and a newly bootstrapped cluster must each be able to get the database from the
+// archive.
 func TestNewDatabaseWithOneHost(t *testing.T) {
 	t.Parallel()
 	o := twoHostOptions()
@@ -215,8 +215,8 @@ func TestNewDatabaseWithOneHost(t *testing.T) {
 		n.Args = append(slices.Clone(n.Args), "--db-dir", dirs[n])
 	}
 	a.startAll()
-	// In this two-host cluster, the archive casts the third vote, but only after the first upload. Force an
-	// upload now, because this test sets the upload interval to ten minutes.
+	// Force an upload now instead of in ten minutes. The cluster cannot fail over with two hosts until it has
+	// written to the archive.
 	_, err := a.primary().Run(a.ctx, "sync", testcluster.DatabaseName, "--archived")
 	a.must(err)
 	first, last := a.waitVoting()

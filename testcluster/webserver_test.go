@@ -53,12 +53,11 @@ func (w *webCluster) nginx(path string) string {
 	return address
 }
 
-// caddyfile adapts a Caddy configuration from the documentation, writes it to a file and returns the path. The
-// number argument selects the code block, counted from 0. Caddy will listen on the given address. Each example
-// upstream, 10.0.0.N:port, is replaced by the Nth node's address from the map argument.
+// caddyfile adapts one of the documentation's Caddy configurations to the test cluster, and returns the path of
+// the resulting file.
 //
-// All health checks go to the node in the last argument. Caddy uses one health check port for all upstreams,
-// and the test's nodes share one IP address, so Caddy can check only one node.
+// Caddy can health-check only one node here, because it uses one port for all checks and the nodes share an IP
+// address.
 func (w *webCluster) caddyfile(number int, address, port string, behind map[*testcluster.Node]string, health *testcluster.Node) string {
 	w.t.Helper()
 	config := w.snippet("caddy", number)
@@ -71,8 +70,8 @@ func (w *webCluster) caddyfile(number int, address, port string, behind map[*tes
 	return config.write(fmt.Sprintf("Caddyfile-%d", number))
 }
 
-// behind returns a view of the same cluster behind a web server. Simulated browsers that use this view send
-// every request to the given address.
+// The behind method returns a copy of the fixture whose simulated browsers send all requests to a web server at
+// the given address.
 func (w *webCluster) behind(address string) *webCluster {
 	b := &webCluster{world: w.world, fronts: map[*testcluster.Node]string{}}
 	for _, n := range w.Nodes {

@@ -68,11 +68,23 @@ func validPageSize(n uint32) bool {
 // AppendHeader appends the encoding of h to b. The encoding is part of the versioned record format. Sizes are
 // in bytes, and all numbers are big-endian:
 //
-//	length of the database name (1)  name  kind (1)  page size (4)  page count (4)
-//	time, Unix milliseconds (8)  position before (24)  position after (24)
-//	location in the WAL: boot ID (16)  device (8)  inode (8)  salts (8)  frame (4)  checksum (8)
+//	 1  length of the database name
+//	 n  database name
+//	 1  kind
+//	 4  page size
+//	 4  page count
+//	 8  time, in Unix milliseconds
+//	24  position before the transaction
+//	24  position after the transaction
+//	16  boot ID
+//	 8  device number
+//	 8  inode number
+//	 8  WAL salts
+//	 4  WAL frame number
+//	 8  WAL frame checksum
 //
-// The highest bit of the device number, which real devices do not use, stores the flag h.Uncounted.
+// Real device numbers leave the highest bit unused. It is set if the number of commits in the transaction is
+// uncertain.
 func AppendHeader(b []byte, h *Header) []byte {
 	be := binary.BigEndian
 	b = append(b, byte(len(h.Database)))

@@ -143,8 +143,8 @@ func (r *Record) decode(b []byte) error {
 	return r.checkPages()
 }
 
-// checkPages validates the number and length of each page in the record, without decompressing any data. It
-// stores the lowest and highest page numbers in r.
+// checkPages checks that the record's page numbers ascend and are in range, and that each page's length is
+// valid. It decompresses nothing, and stores the lowest and highest page numbers in r.
 func (r *Record) checkPages() error {
 	for b := r.pages; len(b) > 0; {
 		if len(b) < pageHeader {

@@ -21,10 +21,10 @@ const (
 	KindBase Kind = 3
 )
 
-// Place is the location in the primary's WAL at which a transaction ends. It is logged with the transaction,
-// but is meaningful only on the node that read the transaction from its own WAL. When that node resumes reading
-// the WAL, it uses the location to verify that it missed no commit. The zero value means that no location is
-// known.
+// Place is the location in the primary's WAL at which a transaction ends, or zero if unknown.
+//
+// When that same node resumes reading its WAL, it uses the location to verify that it missed no commit. Other
+// nodes have no use for it.
 type Place struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file
@@ -47,9 +47,8 @@ type Header struct {
 	Pre   Position // position before the transaction; zero for KindBase
 	Post  Position // position after the transaction, which may combine several commits
 	Place Place
-	// Uncounted reports that the transaction may contain more commits than its TXIDs indicate. This happens
-	// when lsnode could not read the individual commits, for example after downtime, and found the changed
-	// pages by comparing the database with its earlier state.
+	// Uncounted is set if lsnode does not know how many SQLite commits this transaction combines. That happens
+	// when it finds changes by comparing pages, for example after downtime.
 	Uncounted bool
 }
 

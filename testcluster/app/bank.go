@@ -168,8 +168,8 @@ func (w *writer) commit(seq int64, payload []byte, change func() error) error {
 	if err := w.exec("BEGIN IMMEDIATE"); err != nil {
 		return err
 	}
-	// On a connection that has already seen the database as read-only, BEGIN IMMEDIATE succeeds as a read
-	// transaction. Only a write returns the read-only error, so write before logging the commit attempt.
+	// BEGIN IMMEDIATE can succeed on a read-only connection; only a write reveals the problem. Write first, so
+	// that a rejected transaction is not recorded as an attempted commit.
 	if err := change(); err != nil {
 		return errors.Join(err, w.exec("ROLLBACK"))
 	}

@@ -24,8 +24,8 @@ type Report struct {
 	App   string `json:"app"`
 	Done  bool   `json:"done,omitempty"` // set in the final report
 	Count int64  `json:"count"`          // successful operations: commits, reads, probes or rows, depending on the application
-	// Seq is the highest sequence number or row ID that the application has written or seen. For the "reader"
-	// and "hold" applications, it is the sum of the highest numbers seen from each writer.
+	// Seq measures progress: it is the highest sequence number or row ID written or seen. Applications that
+	// observe several writers ("reader" and "hold") report the sum over all writers.
 	Seq int64 `json:"seq,omitempty"`
 	// First is the [Clock] time of the application's first successful operation, such as a commit or a read. It
 	// is reset when a write is rejected or the application restarts. Some benchmark workloads set it to their

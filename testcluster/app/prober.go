@@ -21,8 +21,8 @@ func Clock() int64 {
 	return t.Nano()
 }
 
-// probeBusy is the SQLite busy timeout for the prober's writes. It is short because a wait for another writer
-// does not show whether lsnode allows writes.
+// probeBusy is the SQLite busy timeout for writes that only test whether a node is writable. It is short, so
+// that a locked database does not delay the next test.
 const probeBusy = 20 * time.Millisecond
 
 // runProber continuously attempts a write that changes nothing, on both a long-lived and a fresh

@@ -13,11 +13,12 @@ import (
 	"github.com/mattn/go-sqlite3"
 )
 
-// stateQuery reads four values in one statement, and thus from one snapshot:
+// stateQuery reads the values needed to check the test database's consistency, all from one snapshot. Each
+// writer numbers its commits and records its latest number in two tables. The values are:
 //   - the sum of all account balances;
-//   - the expected sum;
-//   - the sum of the writers' last sequence numbers;
-//   - the number of writers whose last sequence number differs between the tables "register" and "last".
+//   - the expected sum of the balances;
+//   - the sum of all writers' latest numbers;
+//   - the count of writers for which the two tables disagree.
 const stateQuery = `SELECT (SELECT sum(balance) FROM account) || '|' || (SELECT value FROM meta WHERE name='total')
  || '|' || (SELECT coalesce(sum(seq),0) FROM last)
  || '|' || (SELECT count(*) FROM last l WHERE l.seq<>(SELECT max(seq) FROM register r WHERE r.worker=l.worker))`
@@ -57,14 +58,13 @@ type client interface {
 	close() error
 }
 
-// runReader queries the database repeatedly. It fails on an error, on a violated invariant and, with
-// --forward, if it sees an older state than before. With --reopen, a missing file is not an error: the
-// reader waits for it.
+// runReader queries the database repeatedly. It fails on an error, on a violated invariant and, with --forward,
+// if it sees an older state than before. With --reopen, it waits for a missing file instead of failing.
 //
-// With --looks, it appends its observations to that file:
+// With --looks, it appends its observations to the named file:
 //
-//	L at seq   the sum of the writers' last sequence numbers at that time
-//	M at       the file was missing, and the reader is waiting for it
+//	L TIME SEQ   a read succeeded; SEQ grows with each commit (see [Look])
+//	M TIME       the database file was missing
 func runReader(ctx context.Context, r *run) (err error) {
 	if err := r.waitForTables(ctx); err != nil {
 		return err
@@ -151,10 +151,9 @@ func (r *run) readOnce(c client, n int64, notes io.Writer) error {
 	return nil
 }
 
-// Look is the result of one read of the test database. At is the time of the read, from [Clock].
+// A Look records the time of one read of the test database, and how recent the data was.
 //
-// Seq shows how recent the data was. Each writer numbers its commits, and Seq is the sum of each writer's
-// latest number. It is negative if the database file was missing.
+// The Seq field is the sum of all writers' latest commit numbers, or negative if the database file was missing.
 type Look struct {
 	At, Seq int64
 }

@@ -12,12 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wirePage is the page size of the four applications in this file. Together they measure the minimum time
-// to move a change between two files without lsnode. Each is a separate process:
-//   - "mark" writes a numbered page to a file.
-//   - "carry" is woken by inotify and sends the page over TCP.
-//   - "land" writes the page to a second file.
-//   - "spot" is woken by inotify and reads the page.
+// wirePage is the number of bytes sent per change in the baseline benchmark, which measures how fast a change
+// can travel between two files without lsnode.
+//
+// The benchmark chains four processes: "mark" writes the source file, "carry" sends the change over TCP, "land"
+// writes the target file, and "spot" reads it.
 
 const wirePage = 4096
 
@@ -59,8 +58,8 @@ func runSpot(ctx context.Context, r *run) error {
 	})
 }
 
-// runCarry is the sender in a benchmark of the fastest possible replication, without lsnode. It watches the
-// --db file and sends the first page over TCP whenever the counter in that page changes.
+// runCarry is the sender in a benchmark of replication without lsnode. Another process keeps overwriting a page
+// in the --db file, and runCarry sends each new version it sees over TCP.
 func runCarry(ctx context.Context, r *run) (err error) {
 	conn, err := net.Dial("tcp", r.url)
 	if err != nil {
@@ -73,7 +72,8 @@ func runCarry(ctx context.Context, r *run) (err error) {
 	})
 }
 
-// runLand accepts one TCP connection and writes each page that it receives to the start of the --db file.
+// runLand is the receiver in a benchmark of replication without lsnode. It overwrites the first page of the
+// --db file with each page that arrives over TCP.
 func runLand(ctx context.Context, r *run) error {
 	f, err := os.OpenFile(r.db, os.O_WRONLY, 0)
 	if err != nil {

@@ -117,9 +117,8 @@ func (b *bench) latency(ctx context.Context) error {
 	return b.saturated([]string{bare, firstDB(c)})
 }
 
-// paced measures commit latency at 1,000 commits per second. It compares each configuration's median with
-// that of all[0], which must be bare SQLite. It also reports the tail latency of all[1], which must be
-// lsnode.
+// The paced method measures commit latency at 1,000 commits per second, with and without lsnode. The first
+// contender must be bare SQLite, the baseline. The second must be lsnode, whose tail latency is also reported.
 func (b *bench) paced(all []contender) error {
 	p50, p99 := make([][]float64, len(all)), make([][]float64, len(all))
 	var samples []int64

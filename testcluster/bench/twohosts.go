@@ -21,9 +21,8 @@ type pair struct {
 	proxy *s3server.Proxy
 }
 
-// two benchmarks a cluster of two hosts whose archive (an S3 bucket) acts as the third voter. At several S3
-// latencies, it measures the failover time and the rate of durable commits while one host is down. It also
-// counts the requests to S3.
+// The method two runs the benchmark for two-host clusters, which use an S3 bucket as tiebreaker. It measures
+// failover time, commit rate with one host down, and the number of S3 requests.
 func (b *bench) two(ctx context.Context) error {
 	if why := b.lacks("run", "--archive-votes"); why != "" {
 		return &skipError{why}
@@ -140,9 +139,8 @@ func (p *pair) waitHealthy(ctx context.Context) (*testcluster.Node, error) {
 
 // waitSyncable retries "lsnode sync" on n for up to a minute, until the command succeeds.
 //
-// Retries are needed just after the other host of a two-host cluster goes down. The primary must then renew its
-// lease through the archive. If the archive is slow, the lease expires, and the command fails until the node is
-// reelected.
+// When one of two hosts goes down, the other depends on the archive for its quorum. A slow archive can make it
+// lose the primary role briefly.
 func waitSyncable(ctx context.Context, n *testcluster.Node) error {
 	for end := time.Now().Add(time.Minute); ; {
 		_, err := n.Run(ctx, "sync", testcluster.DatabaseName, "--timeout", "10s")
@@ -198,8 +196,8 @@ func (b *bench) countStore(ctx context.Context, p *pair, hosts string) error {
 				return err
 			}
 		}
-		// Wait before counting. The archive is compacted 30 s after earlier commits were uploaded, and those
-		// requests must not be counted.
+		// Earlier commits trigger a compaction of the archive about 30 s later. Wait for it, so that it does
+		// not inflate the count of S3 requests.
 		select {
 		case <-time.After(min(b.Span, 40*time.Second)):
 		case <-ctx.Done():

@@ -178,8 +178,8 @@ func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, dat
 	for _, path := range files {
 		rows, err := oracle.Rows(ctx, path)
 		if err != nil {
-			// Skip an unreadable file. lsnode sets aside files that it finds at a replica's path, and they need
-			// not be valid databases.
+			// Skip the file. lsnode renames whatever it finds in a replica's place, so this may not be a
+			// database.
 			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}

@@ -52,9 +52,8 @@ func (a *injector) fillDisk(n *testcluster.Node) error {
 			for _, d := range s.Databases {
 				reported = reported || strings.Contains(d.Error, "no space left")
 			}
-			// lsnode may never report "no space left". If the application hits the full disk first, it stops
-			// committing, and lsnode has nothing to write. So after 10 s, a status that shows under 1 MiB free
-			// counts as a report of the full disk.
+			// If the application hits the full disk first, lsnode has nothing to write and sees no error. So
+			// after 10 s, also accept a status that shows almost no free space.
 			for _, d := range s.Disks {
 				reported = reported || d.FreeBytes < 1<<20 && time.Until(end) < 10*time.Second
 			}

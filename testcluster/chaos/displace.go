@@ -24,18 +24,16 @@ type displacement struct {
 	idle        bool // stop the host's applications before changing the files
 	down        bool // stop the applications and lsnode before changing the files
 	busy        bool // Never stop the applications, so that their connections stay open.
-	// followerOnly is true if the test must not replace the database file this way on the primary. There, the
-	// application would keep writing, and its commits would go into the wrong file.
+	// followerOnly restricts this fault to followers. On the primary, the application would go on committing
+	// into the file that the test swapped in.
 	followerOnly bool
-	// mixed is true if SQLite may combine the replacement database file with the old file's WAL. Such a mix can
-	// destroy commits that the test made to the replacement, so the final checks tolerate their loss.
+	// mixed is true if SQLite may combine the replacement database file with the old file's WAL. That can
+	// destroy commits in the replacement, so the test tolerates their loss.
 	//
-	// The test also sets mixed whenever it leaves the applications running, because they keep the old file
-	// open.
+	// The test assumes this risk whenever applications keep running during the fault.
 	mixed bool
-	// inPlace is true if the fault overwrites the existing database file and leaves its WAL. On a follower,
-	// SQLite may then apply the old WAL to the new content, which can destroy commits in that content. The
-	// final checks tolerate this loss unless the fault targets the primary.
+	// inPlace is true if the fault overwrites the database file but leaves its WAL. On a follower, the old WAL
+	// may then destroy commits in the new content, which the test tolerates.
 	inPlace bool
 	prepare func(*injector, *displacementTarget) error // creates the replacement file; nil if none is needed
 	do      func(*injector, displacementTarget) error
@@ -191,20 +189,20 @@ func displaceOnce(hows []displacement) func(*injector) error {
 		if err == nil && role == "the primary" {
 			old := d.node
 			if how.down {
-				// The test has killed and restarted the primary, which may win the next election. So wait for
-				// writes to resume on any node, including the old primary.
+				// The old primary was restarted and may be reelected, so do not exclude it when waiting for a
+				// new primary.
 				old = nil
 			}
 			err = a.awaitTakeover(old, at)
 		}
-		// The test has replaced the database file, but SQLite may still read recent pages from the old WAL. The
-		// replica can then look repaired before it is. Give the node time to notice the replacement.
+		// Give the node time to notice that its database file was replaced. Until then, the old WAL can make
+		// the wrong file look up to date.
 		if err == nil && how.mixed {
 			err = a.pause(3*time.Second, 3*time.Second)
 		}
 		if err == nil && (how.down || how.mixed) {
-			// Wait until the node serves its databases again before checking that it has repaired its replica.
-			// That check only looks for a recent row, so it could pass on the file that the test tampered with.
+			// Wait until the node is serving again. Otherwise the next check could find the expected row in the
+			// tampered file and mistake that for a repair.
 			err = a.awaitStarted(d.node)
 		}
 		if err == nil {
@@ -291,8 +289,8 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 	return err
 }
 
-// foreignWorker is the index of the test writer that commits to database files outside the cluster. A writer's
-// ID ends in its index plus one, so this writer's ID ends in 99.
+// foreignWorker is the index reserved for the test writer that commits to database files outside the cluster.
+// It lets the checks recognize that writer's commits.
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -309,11 +307,10 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 	return err
 }
 
-// awaitMarkerCommit waits for a new commit to reach every node, and returns the key of the row that it added.
-// If a commit does not reach all nodes, as after a failover, it tries a later one.
+// awaitMarkerCommit waits for a new row to reach every node, and returns its key.
 //
-// The row serves as a marker, because earlier backups lack it. The test replaces a replica with such a backup.
-// When the row reappears, lsnode has repaired the replica.
+// The test later replaces a replica with an older backup. When this row reappears, lsnode has repaired the
+// replica.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)

@@ -208,8 +208,8 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions turns the read checks back on. A fault can exempt a node from those checks until the cluster
-// has recovered. closeExceptions ends each such exemption and records it in the run's history file.
+// closeExceptions ends the periods in which an injected fault excuses failed or stale reads on a node. It
+// records those periods in the test history.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()

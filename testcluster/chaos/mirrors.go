@@ -49,9 +49,10 @@ func (m *mirrors) end() {
 	m.wg.Wait()
 }
 
-// collectMirrors lets the two consumers of row changes catch up. It compares their rows with the primary's
-// database, and their events with each other. It records any difference in the run's history file. The writers
-// must have stopped.
+// collectMirrors checks change data capture at the end of a run, after the writers have stopped.
+//
+// Two clients have each built a copy of the database from the streamed changes. Both copies must match the
+// primary, and both clients must have received the same events. Differences go into the test history.
 func (s *scenario) collectMirrors(ctx context.Context) error {
 	s.mirrors.end()
 	for name, pair := range s.mirrors.byDatabase {

@@ -36,8 +36,8 @@ func (a *injector) killPrimaryHost() error {
 	if a.rng.IntN(2) == 0 {
 		return a.startHost(a.ctx, old)
 	}
-	// Start the application without waiting for lsnode. The application may then commit before lsnode makes the
-	// database read-only. lsnode must save such commits in its quarantine directory.
+	// Restart the old primary's application before its lsnode. The application may get in a few commits
+	// although another node is now primary, and lsnode must quarantine them.
 	if err := errors.Join(a.startWriters(old), a.startProbers(old), a.start(old)); err != nil {
 		return err
 	}
@@ -46,9 +46,8 @@ func (a *injector) killPrimaryHost() error {
 	return err
 }
 
-// killUnguarded kills both lsnode and its guard (the watchdog process) on the primary, so that nothing can make
-// the database read-only. The application keeps committing until lsnode restarts. Those commits may be lost
-// from the cluster, but lsnode must save them in its quarantine directory.
+// killUnguarded kills both lsnode and its watchdog on the primary, so the application there keeps committing
+// even after a failover. When lsnode restarts, it must quarantine those commits.
 func (a *injector) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {

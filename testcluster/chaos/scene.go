@@ -311,8 +311,8 @@ func (s *scenario) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// awaitFenced waits until a node rejects writes to each of the workload's databases. The evidence is a newly
-// rejected test write from the process that probes that database. It then returns the current [app.Clock] time.
+// awaitFenced waits until a new test write to each of a node's databases has been rejected, and returns the
+// [app.Clock] time.
 func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -365,9 +365,11 @@ func (s *scenario) stopWriters() {
 	}
 }
 
-// stopObservers stops the applications that read the databases or probe whether they are writable. It returns
-// the readers' errors, keyed by node and then by database. Readers of the baseline database, which lsnode does
-// not manage, belong to no node. Their errors are keyed by nil and then by kind of SQLite client.
+// stopObservers stops the test processes that read the databases or test whether they are writable. It returns
+// the readers' errors by node and database.
+//
+// The nil node holds errors from the control group, which reads a database without lsnode. Those are keyed by
+// SQLite client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

@@ -75,11 +75,10 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// two returns a function that waits until a two-host cluster is ready, and then injects the given fault. The
-// cluster is ready when both hosts are up and the archive acts as the third voter.
+// The function two wraps a fault for a two-host cluster. The wrapper first waits until both hosts are up and
+// the archive is available as tiebreaker.
 //
-// After a host returns from an outage, the primary keeps relying on the archive's vote for a few seconds. Half
-// of the time, the function waits for that phase to end.
+// Half of the time, it does not insist that the cluster has fully recovered from the previous outage.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0
@@ -115,9 +114,10 @@ func (a *injector) cutTwo() error {
 	})
 }
 
-// partitionHosts cuts the network between the two hosts. Writes must continue, because the archive casts the
-// third vote. Half of the time the primary then loses its connection to the archive as well, and the other host
-// must take over.
+// partitionHosts cuts the network between the two hosts. Writes must continue, because one host and the archive
+// form a quorum.
+//
+// Half of the time, the primary then loses the archive as well, and the other host must take over.
 func (a *injector) partitionHosts() error {
 	old, err := a.primary()
 	if err != nil {
@@ -195,7 +195,7 @@ func (a *injector) storeFails(how string, f s3server.Faults) error {
 	return a.start(dead)
 }
 
-// storeSlow delays every request to the S3 server while it kills or suspends a node.
+// storeSlow slows down all S3 requests, and meanwhile kills or suspends a node.
 func (a *injector) storeSlow() error {
 	delay := time.Duration(20+a.rng.IntN(780)) * time.Millisecond
 	a.recordFault(fmt.Sprintf("the store takes %v to answer", delay), nil, false)

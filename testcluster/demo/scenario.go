@@ -22,7 +22,7 @@ const (
 // reads the maps s.writers and s.readers, so s.screen.mu must be held to change those maps.
 type scenario struct {
 	*testcluster.Cluster
-	// two is set if the demo runs two hosts, with the archive as the third voter, instead of three nodes.
+	// The field two is true if the demo uses two hosts instead of three.
 	two     bool
 	archive string // the archive's directory
 	screen  *screen
@@ -161,7 +161,7 @@ func (s *scenario) healthy() error {
 	return nil
 }
 
-// kill kills the primary's lsnode and, shortly afterwards, its applications. It waits until the bank
+// kill kills the primary's lsnode and, shortly afterward, its applications. It waits until the demo application
 // commits on the new primary, and returns the killed node.
 func (s *scenario) kill(ctx context.Context) (*testcluster.Node, error) {
 	dead, err := s.WaitPrimary(ctx)

@@ -37,9 +37,8 @@ type Mirror struct {
 	Moves        int      // number of times that Follow has moved on to the next node
 	Begins       int      // number of "begin" events, each of which starts a full snapshot
 	BeginReasons []string // the reason given in each "begin" event
-	// Events maps the ID of each change event to the CRC-32 of its data, for comparing the streams of different
-	// nodes. It omits events that can differ between nodes. Those occur while a node sends all existing rows,
-	// or when it combines several transactions into one.
+	// Events holds the CRC-32 of each change event, by event ID, for comparing the streams of different nodes.
+	// Events that may legitimately differ between nodes are left out.
 	Events map[string]uint32
 	Proved int // number of times that a mirrored table matched the checksum stored by the writer
 
@@ -47,7 +46,8 @@ type Mirror struct {
 	at         walstream.Position
 	inSnapshot bool                             // set while the stream is sending all existing rows
 	rows       map[string]map[string]oracle.Row // mirrored rows, by table and key
-	// proofs maps a table's name to its expected checksum, which the test application stores in the database.
+	// proofs holds the expected checksum of each table, by name. The test application stores these checksums so
+	// that the mirrored rows can be verified.
 	proofs   map[string]uint32
 	balances map[string]int64 // balance per account
 	sum      int64
@@ -105,9 +105,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// A node can combine several transactions into one, and the IDs of the resulting events contain "-0.".
-		// Another node may not know such an ID. So forget it before switching nodes, which makes the stream
-		// start over with all rows.
+		// An event ID that contains "-0." comes from transactions that one node merged, so the next node may
+		// not know it. Start over with a full snapshot instead of resuming from that ID.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -153,7 +152,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// Between two transactions, the event ID is a plain bookmark, which encodes the database position.
+	// Only event IDs at transaction boundaries encode a database position. Other IDs leave the mirror's
+	// position unchanged.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
@@ -179,10 +179,8 @@ func (m *Mirror) Apply(c api.Change) error {
 	case "transaction":
 		return m.checkInvariants()
 	case "change":
-		// Record the event's checksum, so that [Mirror.Same] can check that other nodes sent the same event.
-		//
-		// Skip events that can differ between nodes. Those occur while a node sends all existing rows, or when
-		// it combines several transactions into one. In the latter case the ID contains "-0.".
+		// Record the event's checksum for comparison with other nodes. Skip events that may differ between
+		// nodes: those of the initial snapshot, and those of merged transactions, whose IDs contain "-0.".
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}

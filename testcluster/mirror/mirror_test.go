@@ -7,8 +7,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/mirror"
 )
 
-// TestApplyWithoutBookmark checks that Apply accepts an event whose ID does not encode a database position. The
-// position that the Mirror reports must stay zero.
+// TestApplyWithoutBookmark checks that a change event is accepted even if its ID is not a valid bookmark. Such
+// an event must not set the consumer's position.
 func TestApplyWithoutBookmark(t *testing.T) {
 	for _, id := range []string{"", "start", "a-b"} {
 		m := mirror.New("app")

@@ -234,14 +234,13 @@ func (w *world) migrate(d *database, t *table, s step) {
 	}
 }
 
-// readInto interrupts a consumer partway through its initial download of all rows. It connects the consumer to
-// a random node, and disconnects once the given number of rows has arrived from the table named in the
-// arguments. If the consumer does not subscribe to that table, the download completes.
+// readInto starts a consumer's initial download of all rows, and interrupts it after the given number of rows
+// of one table. If the consumer does not subscribe to that table, the download completes.
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// Wait until the node's change log includes the latest commit. To do so, open a stream that resumes
-		// from that commit. The node delays the first event while its change log catches up.
+		// Wait until the node's change log has the latest commit. A request for the changes since that commit
+		// gets no response until then.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {

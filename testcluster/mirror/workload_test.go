@@ -168,9 +168,8 @@ func (s *schema) tuple(t *table, n int) string {
 	return text + ")"
 }
 
-// write returns a statement that changes a few rows of t. It leaves most rows alone on purpose. Every change
-// sends the whole row to the consumers again. That would repair a row that a consumer had missed, and so hide
-// the bug.
+// write returns a statement that changes just a few rows of t. Changing many rows would resend them all to the
+// consumers, and so hide any row that a consumer had missed.
 func (s *schema) write(t *table) string {
 	n := 1 + s.rng.IntN(t.serial)
 	switch s.rng.IntN(5) {
@@ -204,8 +203,8 @@ func (s *schema) writes(commits int) (statements []string) {
 	return statements
 }
 
-// migration is a schema change to a table. The test applies it while some consumers have received only part
-// of that table's snapshot.
+// migration is a schema change that the test applies while change data capture clients are still downloading
+// the table's existing rows.
 type migration struct {
 	name       string
 	table, key string // the table's name and key before the migration; random if empty

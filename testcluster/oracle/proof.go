@@ -35,8 +35,7 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	// Hash the total of the column checksums instead of returning it directly. Callers add up the results for
-	// all rows of a table. Without this hash, they could not detect that two rows had swapped the values of a
-	// column.
+	// Hash the total once more. Callers add up the row checksums, and a plain sum would not change if two rows
+	// swapped a value.
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

@@ -123,8 +123,8 @@ func inputs(ctx context.Context, module, pkg string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	// go.mod is always an input. If pkg comes from a dependency, go.mod is the only input, because it pins
-	// that dependency's version.
+	// Every build depends on go.mod. For a package from another module, no other file matters, because go.mod
+	// pins its version.
 	paths := []string{filepath.Join(module, "go.mod")}
 	for line := range strings.Lines(out) {
 		if path := strings.TrimSuffix(line, "\n"); path != "" {

@@ -218,8 +218,8 @@ func plainArgument(v any) any {
 	return v
 }
 
-// plainRows decodes the blobs in rows of plain JSON. Numbers remain json.Number, because their text does
-// not always show whether they are integers.
+// plainRows converts the base64 blobs in a JSON query result to byte slices. Numbers remain json.Number,
+// because their text does not always show whether they are integers.
 func (c client) plainRows(rows [][]any) [][]any {
 	for _, row := range rows {
 		for i, v := range row {

@@ -131,9 +131,10 @@ func TestSameAsSQLite(t *testing.T) {
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	// lsnode enforces foreign keys by default, so enable them in the sqlite3 shell too. The SQL function
-	// lsnode_exec is different: it uses the setting of the connection that calls it. Test that function with
-	// foreign keys on for even seeds and off for odd seeds.
+	// Enable foreign keys in the reference sqlite3 shell, to match lsnode's default.
+	//
+	// The SQL function lsnode_exec follows its caller's setting instead, so odd seeds test it with foreign keys
+	// off.
 	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""

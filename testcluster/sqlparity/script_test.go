@@ -158,8 +158,8 @@ func (g generator) statement() statement {
 	return g.stmt("SELECT ?, ?, ?", g.value(), g.value(), g.value())
 }
 
-// script returns a list of statement groups: one for each schema statement, and then the given number of random
-// groups. If the single argument is true, every group has one statement.
+// script generates groups of SQL statements: first the schema, and then the given number of random groups. The
+// bool limits each group to one statement.
 func (g generator) script(units int, single bool) (all []unit) {
 	for _, s := range g.schema() {
 		all = append(all, unit{s})

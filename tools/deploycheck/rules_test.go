@@ -137,8 +137,7 @@ func TestAlerts(t *testing.T) {
 		"LsnodeChecksumMismatch":           {series{`lsnode_checksum_mismatches_total{instance="n1"`: "0x30 1x90"}, nil},
 		"LsnodeNoGuard":                    {series{`lsnode_guard_alive{instance="n3"`: "0x120"}, nil},
 		"LsnodeArchiveFailing":             {series{`lsnode_archive_state{instance="n1"`: "1x120"}, nil},
-		// The next two alerts need timestamps that are days in the past. The values are negative because the
-		// test clock starts at 0.
+		// The test clock starts at 0, so a timestamp from days ago is negative.
 		"LsnodeArchiveUnproven":    {series{`lsnode_archive_proven_timestamp_seconds{instance="n1"`: "-200000x120"}, nil},
 		"LsnodeArchiveUntested":    {series{`lsnode_archive_tested_timestamp_seconds{instance="n1"`: "-1300000x120"}, nil},
 		"LsnodeArchiveBehind":      {series{`lsnode_archive_backlog_seconds{instance="n1"`: "400x120"}, nil},

@@ -120,7 +120,8 @@ func newRelease(args []string) (*release, error) {
 	return r, r.date()
 }
 
-// These patterns match the names that a run creates in the output directory and in its subdirectory "image".
+// These patterns match the files that a release build creates, so that old output can be deleted without
+// touching anything else.
 var (
 	outputName = regexp.MustCompile(`^(image|SHA256SUMS|hosts\.sh|lsnode[_-].+\.(tar\.gz|deb|rpm|cdx\.json))$`)
 	imageName  = regexp.MustCompile(`^(amd64|arm64|texts|empty|ca-certificates\.crt)$`)
@@ -175,8 +176,8 @@ func (r *release) build(t target) (string, error) {
 	return filepath.Join(dir, "lsnode"), nil
 }
 
-// image completes the container image's build context. It adds this machine's CA certificates, and an empty
-// directory that the Dockerfile can copy to create directories.
+// image adds this machine's CA certificates and an empty directory to the container image's build context. The
+// Dockerfile copies the empty directory in place of running mkdir.
 func (r *release) image() error {
 	dir := filepath.Join(r.dir, "image")
 	return errors.Join(os.MkdirAll(filepath.Join(dir, "empty"), 0o755),

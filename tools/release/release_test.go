@@ -242,7 +242,8 @@ func command(t *testing.T, argv ...string) string {
 	return string(out)
 }
 
-// newRelease empties the output of an earlier run, and refuses to delete anything else.
+// newRelease clears an output directory that holds only files from an earlier build. If it finds an unrelated
+// file, it fails and deletes nothing.
 func TestOutputDirectory(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1")
 	for _, c := range []struct {

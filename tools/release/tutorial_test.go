@@ -47,8 +47,8 @@ func application(t *testing.T) string {
 	return ""
 }
 
-// buildS3Server builds the S3 server versitygw for test scripts that run in a container. It puts the binary
-// next to the v1.0.1 packages, because the container already sees that directory, as /new.
+// buildS3Server builds the S3 server versitygw for test scripts that run in a container. The binary goes into a
+// directory that the container already mounts as /new.
 func buildS3Server(t *testing.T) {
 	t.Helper()
 	command(t, "go", "build", "-C", filepath.Join("..", "versitygw"), "-o", filepath.Join(packaged(t, "v1.0.1"), "versitygw"),

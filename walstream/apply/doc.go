@@ -26,8 +26,9 @@
 // Each replica has a small state file that records its position. The caller also keeps a log of the
 // transactions.
 //
-// Apply does not fsync. The WAL is fsynced in [Replica.Sync], in a checkpoint, and whenever the position is
-// recorded. Recording takes four steps, so that each depends only on data that is already on disk:
+// Apply does not fsync. The WAL is fsynced in [Replica.Sync], in a checkpoint, and before a new position is
+// saved in the state file. Saving a position takes four steps, so that each depends only on data that is
+// already on disk:
 //
 //  1. Sync the caller's transaction log up to the position (Config.SyncLog).
 //  2. Sync the WAL. The database file was synced before the WAL last restarted, so all visible data is now on
@@ -35,21 +36,23 @@
 //  3. Flush the table of page checksums at this position or a later one.
 //  4. Write the position to the state file.
 //
-// After a crash the replica is therefore at the recorded position or later (see [Replica.Start]). The caller
+// After a crash the replica is therefore at the saved position or later (see [Replica.Start]). The caller
 // merges all later transactions in its log into one and applies that (see [Coalesce]). Applying them one by one
 // could show readers an older or mixed state. After a power loss the replica may even be ahead of the log, so
 // the caller also verifies the file's content.
 //
 // The state file also records that the database was unfenced, and Start reports this. Applications may then
-// have written to the file, so the recorded position no longer describes it. The caller must consult its own
+// have written to the file, so the saved position no longer describes it. The caller must consult its own
 // transaction log, in which it captured those commits.
 //
 // The state file applies only to the file that it was written for. A replica that was replaced by another file
-// starts without a position. After a clean shutdown the state file also holds the database file's modification
-// time and size. A change in either has one of these causes:
+// starts without a position.
+//
+// After a clean shutdown the state file also holds the database file's modification time and size. If either
+// differs at the next start, the file's content must be verified. The possible causes are:
 //
 //   - A process wrote to the file without using SQLite.
-//   - [Release] made the file writable, and noted this in an extended attribute.
+//   - [Release] turned the replica into an ordinary writable database. [Replica.Released] detects this case.
 //   - A reader checkpointed the WAL.
 //
 // # What it does not do

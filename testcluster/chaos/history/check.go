@@ -13,8 +13,8 @@ const (
 	// MaxReadGap is the longest that a reader of a replica may wait between two results. On a slow machine, the
 	// checker extends the limit by the delay that it sees on a plain SQLite database.
 	MaxReadGap = time.Second
-	// maxCrowdedGap limits the time between two results of a reader if the run is marked as running on a busy
-	// machine. It replaces MaxReadGap there, because the scheduler may delay one reader but not another.
+	// maxCrowdedGap replaces MaxReadGap on a busy machine, where a reader can stall for a long time through no
+	// fault of lsnode.
 	maxCrowdedGap = 20 * time.Second
 	// baselineWindow helps to distinguish a slow machine from a slow lsnode. When a read of a replica stalls,
 	// the checker looks this far before and after it for stalls on a database that lsnode does not manage. It
@@ -189,11 +189,10 @@ func (c *checker) checkLosses(f Copy, recorded map[oracle.Key]Commit, quarantine
 	}
 }
 
-// displaced reports whether a commit may be lost because the test removed or replaced the database file on its
-// node. That applies to commits made between the fault and the repair.
+// displaced reports whether a commit's loss is excused because the test removed or replaced its database file.
+// This covers commits between the fault and the repair.
 //
-// It also applies to the commits that prepared the replacement file, if SQLite may have combined that file with
-// the wrong WAL.
+// It also covers commits inside the replacement file, if the old file's WAL may have overwritten them.
 func (c *checker) displaced(commit Commit) bool {
 	return slices.ContainsFunc(c.Displacements, func(x Displacement) bool {
 		from := x.From
@@ -220,12 +219,11 @@ func (c *checker) checkForeignCommits(f Copy, recorded map[oracle.Key]Commit) {
 	}
 }
 
-// checkQuarantineCounts checks the number of commits that lsnode reports for each quarantine entry, a saved
-// database file with discarded commits. Each test commit adds one row, so the true number is the number of rows
-// that the file has and the cluster lacks.
+// checkQuarantineCounts verifies the number of lost commits that lsnode reports for each quarantined database.
+// Each test commit adds one row, so the check counts rows that the cluster lacks.
 //
-// A count that lsnode marks as exact must equal the true number. Any other count is a lower bound and must not
-// exceed it. An inexact count of 1 always passes, because lsnode assumes one commit when it cannot count.
+// A count that is marked inexact may be too low. It may also be 1 instead of 0, because lsnode assumes one
+// commit when it cannot count.
 func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	for _, f := range kept {
 		var only int64
@@ -245,10 +243,10 @@ func (c *checker) checkQuarantineCounts(kept []Copy, held map[oracle.Key]bool) {
 	}
 }
 
-// checkDeposedWrites reports rows in the replica f that an old primary committed too late: the commit began on
-// one node while another node was already accepting writes. It checks only commits to a node's local file.
-// Writers that send their statements to the cluster are exempt, because whichever node is primary executes
-// them.
+// checkDeposedWrites reports replicated commits that began on one node while a different node was accepting
+// writes.
+//
+// SQL sent over the network is exempt, because it runs on the primary wherever the client is.
 func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 	held := f.keys()
 	windows := c.windows(f.Database)
@@ -299,26 +297,21 @@ func (c *checker) checkReads(r Reads) {
 	}
 }
 
-// epochs lists the occasions on which a replica may legitimately go back to older data. This can happen when a
-// new epoch starts, or when the node discards commits that the cluster does not have. The checker uses each
-// element at most once.
+// epochs is a list of events that each excuse a replica for going back to older data once. An event is an epoch
+// change or a quarantine of lost commits.
 type epochs []Epoch
 
-// consumeChange is called when a replica went back to older data between the two given times. It reports
-// whether an epoch change or a discarding of commits explains that. It removes the event that it finds, so that
-// one event cannot explain two such cases.
+// consumeChange reports whether a replica had a valid reason to go back to older data in the given period. Each
+// epoch change or quarantine can serve as the reason only once.
 func (e *epochs) consumeChange(from, until int64) bool {
 	return e.consume(from, until, false) || e.consume(from, until, true)
 }
 
-// consume looks for an event that explains why a replica went back to older data between the two given times.
-// It removes the event and reports whether it found one.
+// consume removes one event that explains why a replica went back to older data in the given period, and
+// reports whether it found one. The bool selects quarantine events instead of epoch changes.
 //
-// If kept is true, it looks for a time when the node quarantined lost commits. That may be up to
-// maxDiscardDelay earlier, because the node needs a primary before it can repair its replica.
-//
-// If kept is false, it looks for an epoch change. A failover can cause both kinds of event, so consume then
-// also removes one quarantine event from about the same time.
+// One failover can cause both kinds of event, so consuming an epoch change also consumes a nearby quarantine
+// event.
 func (e *epochs) consume(from, until int64, kept bool) bool {
 	late := slack
 	if kept {
@@ -351,11 +344,10 @@ func (c *checker) baselineGap(from, until int64) (longest time.Duration) {
 	return longest
 }
 
-// epochsOf returns the occasions on which a node's replica may legitimately have gone back to older data. There
-// is one element for each epoch change, and one for each time that the node quarantined lost commits.
+// epochsOf lists the events that allow a node's replica to go back to older data: epoch changes, and
+// quarantines of lost commits.
 //
-// The test learns of epochs by polling, so it can miss some. A jump from epoch 3 to epoch 6 therefore yields
-// three elements. One jump yields at most maxMissedEpochs.
+// Polling can miss epochs, so a jump from epoch 3 to 6 counts as three changes.
 func (c *checker) epochsOf(node, database string) (all epochs) {
 	last := uint64(0)
 	for _, e := range c.Epochs {
@@ -376,8 +368,8 @@ func (c *checker) epochsOf(node, database string) (all epochs) {
 	return all
 }
 
-// maxMissedEpochs limits how often a replica may go back to older data between two polls of its status. The
-// checker allows that once per epoch that has passed, up to this limit.
+// maxMissedEpochs caps the number of epoch changes that the checker assumes between two polls of a node's
+// status.
 const maxMissedEpochs = 10
 
 // describeOrigin returns a phrase for error messages that says where a database file comes from: restored from

@@ -45,10 +45,11 @@ type Exception struct {
 	Node  string `json:"node"`
 	From  int64  `json:"from"`
 	Until int64  `json:"until"`
-	// Writes is true if the node is allowed to accept writes in this period although it is not primary.
+	// Writes is true if the injected fault can keep a former primary writable. The checker then tolerates
+	// writes on that node.
 	Writes bool `json:"writes,omitempty"`
-	// Reads is true if the node's replica is allowed to be missing, stall or go back to older data between From
-	// and Until.
+	// If Reads is true, the checker tolerates a replica that is missing, stalls or goes back to older data
+	// during the fault.
 	Reads bool   `json:"reads,omitempty"`
 	Why   string `json:"why"`
 }
@@ -61,18 +62,16 @@ type Displacement struct {
 	Database string `json:"database"`
 	From     int64  `json:"from"`
 	Until    int64  `json:"until"`
-	// Mixed is the time at which the test began to prepare the replacement database file. It is zero unless
-	// SQLite may have combined that file with the old file's WAL. Such a mix can destroy the commits that
-	// prepared the replacement, so the checker tolerates their loss.
+	// The Mixed field is set if the old WAL may have destroyed commits in the replacement database file. It
+	// holds the time at which the test began making those commits.
 	Mixed int64 `json:"mixed,omitempty"`
 }
 
-// Epoch records a point at which a node's replica may go back to older data. Usually this is the start of a new
-// epoch. The exact time is unknown, but lies between the timestamps in the After and By fields.
+// Epoch records an event that allows a node's replica to go back to older data. The event is a new epoch or, if
+// Kept is set, a quarantine of lost commits.
 //
-// If Kept is true, the record means instead that the node saved lost commits in its quarantine directory,
-// before removing them from its replica. That can happen without an epoch change, if the node wins an election
-// but is deposed before it accepts writes.
+// The two are recorded separately because a quarantine can happen without an epoch change. The two timestamps
+// bracket the event's time.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`
@@ -102,11 +101,11 @@ type Commit struct {
 	Node     string      `json:"node"`
 	Database string      `json:"database"`
 	Note     oracle.Note `json:"note"`
-	// Strange is true if the commit was made to a foreign file that a fault put in the database's place. The
-	// commit must never appear in a replica, although lsnode may save it in its quarantine directory.
+	// Strange marks a commit to an unrelated database file that the test swapped in for the real one. Such a
+	// commit must never be replicated.
 	Strange bool `json:"strange,omitempty"`
-	// Sent is true if the application sent its SQL to the cluster instead of writing to the local file. The SQL
-	// then ran on the primary, which may differ from Node.
+	// Sent is true if the application sent its SQL to the primary through lsnode, instead of writing to the
+	// local file.
 	Sent bool `json:"sent,omitempty"`
 }
 
@@ -145,8 +144,8 @@ type Copy struct {
 
 	Restored bool `json:"restored,omitempty"` // the file was restored from the archive
 
-	// Entry is empty unless this is an old database file that lsnode saved before replacing it. It then holds
-	// the file's ID in the quarantine directory, or its new name if lsnode only renamed it.
+	// Entry identifies a database file that lsnode moved out of the way, by its quarantine ID or its new file
+	// name. It is empty for replicas and restores.
 	Entry string `json:"entry,omitempty"`
 	// Commits is the number of lost commits that this file holds, according to lsnode. It is set only for files
 	// in the quarantine directory.

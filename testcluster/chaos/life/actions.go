@@ -16,8 +16,8 @@ type action struct {
 	do          func(*life, context.Context) error
 	// can reports whether the action is possible now. If can is nil, the action is always possible.
 	can func(*life) bool
-	// skipIn names a cluster configuration ("bare" or "archive") that does not support this action. In that
-	// configuration, the action runs only if it is requested by name, with the -only or -life flag.
+	// skipIn names a cluster configuration in which this action is skipped unless it is explicitly requested.
+	// The value "archive" means a cluster with an archive, and "bare" one without.
 	skipIn string
 }
 

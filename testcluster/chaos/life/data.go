@@ -271,11 +271,9 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates the test's expectations after a database was rolled back to an earlier state. The
-// since argument is the time at which the rollback started.
+// recordRollback updates the test's expectations after a database rollback that started at the given time.
 //
-// A rollback to a timestamp is imprecise, so it may also remove the commits of the last maxLag before its
-// target.
+// The duration is a tolerance: the rollback may land that much earlier than requested.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)
@@ -327,8 +325,8 @@ func (l *life) reapplyEntry(ctx context.Context, n *testcluster.Node, b *ledger,
 	if err != nil {
 		return err
 	}
-	// The test normally requires rolled-back commits to stay absent. The SQL that runs next may insert their
-	// rows again, so drop that requirement.
+	// Reapplying quarantined commits may bring back rows that a rollback removed. Stop requiring those rows to
+	// be absent.
 	for k, f := range b.fates {
 		if f == fateRolledBack {
 			b.fates[k] = fateOptional

@@ -123,9 +123,10 @@ func (l *life) removeDeadNode(ctx context.Context, n *testcluster.Node) error {
 	}
 }
 
-// replace kills a host permanently and adds a new one. It picks one of three procedures at random: reuse the
-// node's name, remove the old node and then reuse its name, or join under a new name and then remove the old
-// node.
+// replace kills a host permanently and adds a new one. It picks one of three procedures at random:
+//   - Join under the dead node's name.
+//   - Remove the dead node, then join under its name.
+//   - Join under a new name, then remove the dead node.
 func (l *life) replace(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {
@@ -163,8 +164,8 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// Fail only if the node did not stop in time. A primary exits with an error if it cannot replicate its
-		// last commits. That is acceptable here, because the other nodes are dead.
+		// The node did not stop in time and had to be killed. Other shutdown errors are ignored, because a
+		// primary cannot replicate its last commits to dead nodes.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {

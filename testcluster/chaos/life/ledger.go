@@ -12,10 +12,8 @@ import (
 	"github.com/lsnode/lsnode/testcluster/oracle"
 )
 
-// fate says whether the test expects to find a particular commit in the replicas.
-//
-// The zero value means that the test has not decided yet. If the commit succeeded, it must then exist
-// somewhere, even if only in a quarantine directory or on the disk of a dead node.
+// fate says whether the test expects to find a particular commit in the replicas. The zero value means that the
+// test has not classified the commit yet.
 type fate int
 
 const (
@@ -40,20 +38,18 @@ type ledger struct {
 
 func newLedger(name string) *ledger { return &ledger{name: name, fates: map[oracle.Key]fate{}} }
 
-// moment is a state of a database that the test has observed, and that a later restore or rollback can target.
-// To observe a state, the test requests a sync, which waits until a majority has all earlier commits.
+// A moment is an observed state of a database, which the test can later use as the target of a restore or
+// rollback.
 //
-// The fields "from" and "until" are the times just before and just after the sync. The state includes the
-// commits that completed before "from", and none that began after "until". The field "at" is the wall-clock
-// time just after the sync.
+// Observing takes time, so two timestamps bracket the state. It includes the commits that finished before the
+// first, and none that began after the second.
 type moment struct {
 	from, until int64 // times from [app.Clock]
 	at          time.Time
 	// rows holds the keys of the rows that the test read from the primary when it recorded this state.
 	rows map[oracle.Key]bool
-	// ambiguous is true if the test recorded this state shortly after it rolled the database back. Such a state
-	// is a poor target for a restore by timestamp. The restore can land slightly early and return the data from
-	// before the rollback.
+	// ambiguous is true if the database was observed shortly after a rollback. Restoring by timestamp is
+	// imprecise, so a restore to this time might return data from before the rollback.
 	ambiguous bool
 }
 
@@ -61,8 +57,8 @@ type moment struct {
 // limited.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if the rows of a restored database do not match the state that the test recorded
-// in m. A restore can land slightly early, so it may lack the commits of the last maxLag before that state.
+// checkRows returns an error if a restored database's rows differ from those that the test observed earlier.
+// The duration is a tolerance: the restore may land that much earlier than requested.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -117,8 +113,8 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	// Read the two clocks in this order. The test may later restore to the timestamp m.at, and it assumes that
-	// commits begun after m.until are newer than that.
+	// Read the wall clock first. Any commit that begins after the monotonic reading is then newer than the
+	// wall-clock time, which the test may use as a restore target.
 	m.at = time.Now()
 	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
@@ -159,12 +155,11 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	return nil
 }
 
-// accountForMissing checks that no successful commit has vanished completely. If the given rows lack a commit,
-// it must be in a quarantine directory or on the disk of a node that is down. accountForMissing then stops
-// requiring that commit in the replicas.
+// accountForMissing checks that no successful commit has vanished completely. A commit that is missing from the
+// primary must be in quarantine or on a dead node's disk.
 //
-// It examines only commits that completed before the given time, and skips those that an earlier check has
-// dealt with.
+// Such commits are then no longer required in the replicas. Commits that finished after the given time are
+// ignored.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key
@@ -204,12 +199,10 @@ func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.
 	return nil
 }
 
-// checkReplica compares a replica's rows with the commits that the test made. It returns an error if a required
-// commit is missing. It also returns an error for a row that was rolled back, or was never committed with that
-// content.
+// checkReplica compares a replica's rows with the test's expectations. It returns an error for a missing
+// commit, a row that was never committed, or a row that a database rollback should have removed.
 //
-// By default, a commit is required if it succeeded before the given time. An entry in b.fates overrides that
-// default.
+// Unless the test has recorded otherwise, every commit that succeeded before the given time must be present.
 func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.Key]uint32, before int64) error {
 	var missing, strange, back []oracle.Key
 	for k, n := range notes {
@@ -232,11 +225,10 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback records which commits must be present and which must be absent after the database was rolled
-// back to an earlier state. The two int64 arguments are the start and end times of the rollback.
+// applyRollback records which commits must be present or absent after a database rollback. It takes the
+// rollback's start and end times.
 //
-// A rollback to a timestamp is imprecise, so it may also remove the commits of the last maxLag before its
-// target.
+// The duration is a tolerance: the rollback may land that much earlier than requested.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {

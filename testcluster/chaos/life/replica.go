@@ -54,12 +54,12 @@ type archivedCommit struct {
 // freshness holds the archived commits in chronological order.
 type freshness []archivedCommit
 
-// check returns an error if a replica's status understates its lag. For example, a lag of 2 s claims that the
-// replica has every commit archived more than 2 s ago. The claim must hold even while the archive is failing,
-// because load balancers see only the lag.
+// check returns an error if a replica understates its lag. For example, a replica that reports a lag of 2 s
+// must have every commit archived more than 2 s before the status request.
 //
-// The lag is counted back from the time of the status request, which the caller passes in. check returns the
-// time up to which the replica claims to be complete, or the zero time if the lag is unknown.
+// This must hold even while the archive is failing, because load balancers see only the lag.
+//
+// The result is the time up to which the replica claims to be complete, or zero if the lag is unknown.
 func (f freshness) check(db api.Database, asked time.Time) (claimed time.Time, err error) {
 	if db.LagUnknown {
 		return time.Time{}, nil
@@ -93,9 +93,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// The process gets two archive URLs, and the test can make one of them, the mirror, serve outdated data.
-	// The process prefers the first URL if both look equally recent. List the mirror first, since that is the
-	// harder case.
+	// The replica follows two archives and prefers the first in a tie. List the mirror first, because the test
+	// sometimes freezes it to tempt the replica with outdated data.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -132,8 +131,8 @@ func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, 
 	return s, claimed, err
 }
 
-// await polls the replica's status until the callback returns true. It returns an error on timeout, or if the
-// replica has ever been caught reporting less lag than it really had.
+// await polls the replica's status until the callback returns true or a timeout expires. It fails early if any
+// poll, including a background one, has found the reported lag too low.
 func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -154,19 +153,18 @@ func (r *replica) await(ctx context.Context, what string, holds func(s api.Statu
 	}
 }
 
-// disturb prepares the replica for step s. It randomly makes each of the replica's two archive destinations
-// work or hang, and may make the second one outdated. Sometimes it also kills and restarts the replica.
+// disturb injects random faults into the archive replica before a test step. Either of its two archives may
+// hang, the second may become outdated, and the replica may be restarted.
 //
-// It has its own random generator, so that it does not affect the random choices of the step's action.
+// It has its own random generator, so that it does not affect the test's other random choices.
 func (r *replica) disturb(s Step) error {
 	rng := rand.New(rand.NewPCG(uint64(s.Seed), 2))
 	main := []viewState{live, live, silent}[rng.IntN(3)]
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// The replica is about to see one archive hang while the other, the mirror, stops receiving updates. If the
-	// mirror stops exactly at the replica's position, the replica could wrongly conclude that it is up to date.
-	// To provoke that, refresh the mirror first, three times out of four.
+	// Usually bring the mirror up to date just before freezing it. With the main archive hanging, a mirror that
+	// matches the replica could fool the replica into reporting no lag.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -204,9 +202,8 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	return c, nil
 }
 
-// checkArchiveReplica checks the replica that "lsnode restore --follow" maintains. That process reads from two
-// archives, a main one and a mirror. If the test has made the main one hang, the process must report it as
-// failing. If either archive works and is up to date, the replica must catch up and hold the expected rows.
+// checkArchiveReplica checks a replica that "lsnode restore --follow" feeds from two archives. The replica must
+// catch up whenever one archive is current and reachable. Its status must also report a hanging main archive.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)
@@ -214,9 +211,8 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// The replica's main archive hangs, and its status must say so. If its second archive is outdated, also
-		// wait one poll cycle. That gives the replica a chance to wrongly claim that it is up to date, which
-		// fails the test.
+		// The test has made the main archive hang, so wait for the replica to report that. If the other archive
+		// is outdated, keep watching for a full poll cycle, to catch a false claim of being up to date.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)

@@ -69,8 +69,8 @@ func (l *life) returnTogether(ctx context.Context) error {
 // also waits for the archive to catch up.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// Fail only if the node did not stop in time. A primary exits with an error if it cannot replicate its
-		// last commits. That is acceptable here, because the other nodes are dead.
+		// The node did not stop in time and had to be killed. Other shutdown errors are ignored, because a
+		// primary cannot replicate its last commits to dead nodes.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
@@ -86,8 +86,8 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	return err
 }
 
-// startAfterElection waits until one of the old nodes, which were down during "lsnode recover", reports the
-// role "candidate" or "primary". Up to six seconds later, it starts the recovered node.
+// startAfterElection gives the nodes that missed "lsnode recover" a chance to wrongly elect a primary of their
+// own. It starts the recovered node only after their election has begun, plus a random delay.
 func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.Node, old []*testcluster.Node) error {
 	elected := func(n *testcluster.Node) bool {
 		s, err := n.Status(ctx)

@@ -54,9 +54,10 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming returns the cluster to the lowest timing level immediately, and returns the new timing. It
-// restarts a follower with "--timing lan", which forces that level, and then restarts it again without the
-// flag.
+// resetTiming returns the cluster to its shortest timeouts, and returns the new values.
+//
+// One voter's --timing flag applies to the whole cluster, so resetTiming restarts a follower with "--timing
+// lan", and then again without it.
 func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {
@@ -121,8 +122,8 @@ func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 	return errors.Join(n.SignalGuards(syscall.SIGCONT), n.Cont())
 }
 
-// checkTiming waits until the lease duration on every node is at least want.LeaseMS. It also checks that
-// each node's history has a change to want.Level, with a reason.
+// checkTiming waits until every node's lease is at least as long as expected. Each node's history must also
+// list the change of timeouts, with a reason.
 func (l *life) checkTiming(ctx context.Context, want api.Timing) error {
 	for _, n := range l.Nodes {
 		if _, err := awaitTiming(ctx, n, func(t api.Timing) bool { return t.LeaseMS >= want.LeaseMS }); err != nil {
