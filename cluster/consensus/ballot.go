@@ -69,19 +69,19 @@ func parseBallot(line []byte) (b ballot, ok bool, err error) {
 	return b, bytes.Equal(again, bytes.TrimRight(line, " \n")), err
 }
 
-// ballots stores Raft's term and vote in a file of two lines. Each update overwrites the older line, so a
-// torn write leaves the other intact. An update costs one fsync, whereas the bbolt log store needs two for
-// each of term, vote term and candidate. This matters because every failover waits for these writes on a
-// quorum. Raft calls it from one goroutine at a time.
+// The ballots type stores Raft's term and vote with one fsync per update. Every failover waits for these
+// writes, and the bbolt log store would need up to six fsyncs. It is not safe for concurrent use.
 //
-// A clean shutdown also copies the values to the log store, where older versions of lsnode read them. If an
-// older version has since written newer values there, those take precedence.
+// The file has two lines. Each update overwrites the older line, so a torn write leaves the other intact.
+//
+// Older versions of lsnode keep these values in the log store. To allow a downgrade, a clean shutdown copies
+// them there. At startup, newer values in the log store take precedence.
 type ballots struct {
 	store   *raftboltdb.BoltStore
 	path    string
 	current ballot
-	// pendingVoteTerm is the term of the vote being cast. Raft stores a vote's term and candidate in two calls,
-	// and the second call writes both to disk.
+	// pendingVoteTerm buffers the term of a vote until Raft also supplies the candidate, so that one disk write
+	// stores both.
 	pendingVoteTerm uint64
 }
 

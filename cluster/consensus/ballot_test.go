@@ -104,9 +104,8 @@ func TestTornBallot(t *testing.T) {
 	}
 }
 
-// Raft's term and vote survive a downgrade and a later upgrade. Older versions of lsnode keep them in the Raft
-// log store instead of their own file (the ballot file). A clean shutdown therefore copies the values to the
-// log store. After the next upgrade, newer values in the log store take precedence.
+// TestBallotsOfVersionBefore checks that Raft's term and vote survive a downgrade and a later upgrade. This
+// version stores them in a separate file, whereas older versions use the Raft log store.
 func TestBallotsOfVersionBefore(t *testing.T) {
 	dir := t.TempDir()
 	_, store := openBoth(t, dir)
@@ -141,8 +140,8 @@ func TestBallotsOfVersionBefore(t *testing.T) {
 	old(5, "c")
 	expectBallot(t, reopen(), 5, 5, "c")
 
-	// Simulate a crash before a downgrade. Term 9 is written to its own file, but there is no clean shutdown to
-	// copy it to the log store, where older versions of lsnode look for it.
+	// Simulate a crash followed by a downgrade. The older version never sees term 9, and votes in term 7. After
+	// the next upgrade, both the higher term and that vote must be present.
 	if err := reopen().SetUint64([]byte(keyTerm), 9); err != nil {
 		t.Fatal(err)
 	}

@@ -15,15 +15,13 @@ import (
 func (c *Consensus) LastIndex() uint64 { return c.raft.LastIndex() }
 
 // Campaign makes this node, which must be a voter, start an election immediately. Use it when the leader is
-// known to be gone. The election counts as a leadership transfer, so other voters take part even if they still
-// follow the old leader.
+// known to be gone. Other voters take part even if they still follow the old leader.
 //
-// Campaign returns once the election has started; watch [Consensus.Changed] for the result. On the leader it
-// does nothing and returns true.
+// Campaign does not wait for the outcome; watch [Consensus.Changed]. On the leader it does nothing and returns
+// true.
 //
-// If this node is already a candidate, Campaign does nothing and returns false. That node's election may fail
-// if it began with an ordinary timeout, because voters that still follow the old leader reject it. Calling
-// Campaign on one of those voters still works.
+// If this node is already a candidate, Campaign does nothing and returns false. Voters that still follow the
+// old leader may reject that earlier election, so try Campaign on one of them.
 func (c *Consensus) Campaign(ctx context.Context) (began bool, err error) {
 	if c.IsLeader() {
 		return true, nil
@@ -59,9 +57,9 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 		Addr: c.transport.EncodePeer(self, own)}, address, err
 }
 
-// Unhurried raises Raft's election timeout to at least archiveElectionTimeout or, if its argument is false,
-// restores the normal timeout. The longer timeout is needed when the archive is a voter. Its vote takes slow
-// requests to an object store, and Raft ignores a vote that arrives after the timeout.
+// Unhurried(true) raises Raft's election timeout to at least archiveElectionTimeout, and Unhurried(false)
+// restores it. Elections need more time when a vote is recorded in object storage, because Raft ignores late
+// votes.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

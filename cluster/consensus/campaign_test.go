@@ -38,8 +38,8 @@ func TestCampaign(t *testing.T) {
 	w.apply("on we go", nodes...)
 }
 
-// A leader that does not know yet that it was replaced cannot transfer leadership. The transfer would make its
-// target campaign against the new leader.
+// A leadership transfer must fail if the leader has been replaced without noticing. Otherwise the transfer
+// would unseat the new leader.
 func TestTransferByAFormerLeader(t *testing.T) {
 	t.Parallel()
 	w := steady(t)

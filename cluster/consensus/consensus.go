@@ -224,8 +224,8 @@ func (c *Consensus) Close() error {
 		err = c.transport.Close()
 		c.transport.CloseStreams()
 		shutdown := c.raft.Shutdown()
-		// Stop the background goroutines, including the reader of leaderCh. Raft is already shutting down, so
-		// it does not block on sending to that channel.
+		// Stop the background goroutines only after the shutdown has begun. Before that, Raft could block
+		// sending to leaderCh with no goroutine left to receive.
 		close(c.closed)
 		c.wg.Wait()
 		err = errors.Join(err, shutdown.Error(), c.ballots.close(), c.store.Close())

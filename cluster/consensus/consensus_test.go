@@ -79,8 +79,7 @@ func TestLeaderDies(t *testing.T) {
 	w.eventually("it knows the leader", func() bool { return nodes[0].Leader() != "" })
 }
 
-// A node that was down catches up after it restarts. The leader should resume replication as soon as the node
-// responds, without Raft's usual back-off of up to ten seconds. The test does not measure that delay.
+// A node that was down catches up on the Raft log after it restarts.
 func TestReturnsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
@@ -164,8 +163,8 @@ func TestTransferToTheDead(t *testing.T) {
 			t.Errorf("apply %s: %v", when, err)
 		}
 	}
-	// Node c misses this entry. It has only just died, so the leader still considers it a responsive transfer
-	// target.
+	// Commit an entry that the dead node lacks. The first attempt to make it leader may then get as far as
+	// waiting for it to catch up.
 	apply("what c lacks")
 	w.eventually("the dead is known as dead", func() bool {
 		err := nodes[0].TransferTo(w.ctx(), "c")

@@ -7,25 +7,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heartbeatRouter decides which heartbeats take Raft's fast path, which bypasses the main loop so that a slow
-// disk does not delay them. The library would use the fast path for all heartbeats. Here it is used only if
-// this node is a follower in the heartbeat's term, because such a heartbeat changes neither term nor role.
+// heartbeatRouter works around a race in the Raft library. The library handles heartbeats outside its main
+// loop, so that a slow disk does not delay them. But a heartbeat can change the node's term or role while the
+// main loop is using them. A deposed leader could then store an entry under the wrong term, or a candidate's
+// term could move backward.
 //
-// Other heartbeats can end a leadership or candidacy and change the term, so they go through the main loop.
-// On the fast path, a deposed leader could store a concurrent proposal under the new leader's term and
-// diverge permanently, and a candidate's term could move backward.
+// The router therefore allows that shortcut only if this node is already a follower in the heartbeat's term.
+// All other heartbeats go through the main loop.
 type heartbeatRouter struct {
 	// handler is Raft's function for handling a heartbeat outside its main loop. It is set during startup,
 	// before the fast path is enabled.
 	handler func(raft.RPC)
-	// loop delivers incoming RPCs to Raft's main loop. That includes any heartbeat that could change this
-	// node's term or role.
+	// The loop channel delivers incoming RPCs to Raft's main loop, except for heartbeats that are safe to
+	// handle immediately.
 	loop   chan raft.RPC
 	closed <-chan struct{}
 
-	// raft is the running Raft instance, used to check whether a heartbeat could change this node's term or
-	// role. It is nil until startup has subscribed to Raft's state changes. Until then, every heartbeat is
-	// queued for Raft like any other RPC.
+	// raft supplies this node's current term and role. It is nil during startup, when all heartbeats are simply
+	// passed to Raft's main loop.
 	raft  atomic.Pointer[raft.Raft]
 	calls sync.RWMutex // read-locked while handler runs
 }
@@ -59,9 +58,9 @@ func (b *heartbeatRouter) tryFastPath(rpc raft.RPC) bool {
 	return true
 }
 
-// observe is called synchronously by Raft's main loop on each state change. When this node becomes a
-// candidate, observe waits for the heartbeats that are being handled outside the main loop, so that they
-// cannot race with the election.
+// observe is called synchronously by Raft's main loop on each state change. It holds up a new election until
+// heartbeats in progress on other goroutines have finished, because they could overwrite this node's term or
+// role.
 func (b *heartbeatRouter) observe(o *raft.Observation) {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		b.calls.Lock()

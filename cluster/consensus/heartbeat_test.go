@@ -90,8 +90,7 @@ func TestCandidateWaitsForHeartbeats(t *testing.T) {
 		b.observe(&raft.Observation{Data: raft.Candidate})
 		candidate.Store(true)
 	}()
-	// The goroutine above must stay blocked while the heartbeat is being handled. Give it time to finish, so
-	// that the check below catches it if it does not block.
+	// If observe wrongly fails to block, this pause lets it return, so that the check below notices.
 	time.Sleep(20 * time.Millisecond)
 	if candidate.Load() {
 		t.Error("it is a candidate while a heartbeat is handled beside the main loop")

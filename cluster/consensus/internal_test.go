@@ -26,9 +26,8 @@ func (s *concatMachine) Apply(_ uint64, command []byte) any { s.text += string(c
 func (s *concatMachine) Snapshot() ([]byte, error)          { return []byte(s.text), nil }
 func (s *concatMachine) Restore(data []byte) error          { s.text = string(data); return nil }
 
-// Awaits lets a test guess whether a replication request is blocked waiting for the given node. It reports
-// whether the transport has created the notifier on which such a request waits. Any response from the node also
-// creates that notifier, so true is not proof.
+// Awaits reports whether a replication request may be blocked waiting for the given node. It is only a hint for
+// tests: it also returns true once the node has ever responded.
 func (c *Consensus) Awaits(node string) bool {
 	c.transport.mu.Lock()
 	defer c.transport.mu.Unlock()

@@ -77,8 +77,8 @@ func (c *Consensus) TransferTo(ctx context.Context, nodeID string) error {
 		err = ErrNotLeader
 	}
 	if err == nil {
-		// A leader that was stalled may not know yet that it was replaced. Check first, or the transfer would make
-		// the target campaign against the current leader.
+		// Make sure that this node is still the leader. If it has been replaced without noticing, the transfer
+		// would unseat its successor.
 		err = c.VerifyLeader(ctx)
 	}
 	if err == nil {
@@ -121,7 +121,7 @@ func (c *Consensus) handOver(ctx, leading context.Context, target Member) error 
 		// back into a follower.
 		case <-again.C:
 			if c.VerifyLeader(ctx) == nil {
-				// Ignore the error. If every retry fails, the loop times out and returns an error.
+				// Ignore the error. The request is repeated on the next tick, until the timeout.
 				_ = c.timeoutNow(raft.ServerID(target.ID))
 			}
 		}
@@ -157,7 +157,7 @@ func (c *Consensus) awaitReplicated(ctx context.Context, target Member) error {
 			return ErrNotLeader
 		}
 		select {
-		case <-time.After(time.Millisecond): // Retry shortly: the next leader may not have received the last log entry yet.
+		case <-time.After(time.Millisecond): // the target may not have the last entry yet; ask again
 		case <-ctx.Done():
 			return fmt.Errorf("%w: it did not catch up with the Raft log in time", ErrTarget)
 		}
@@ -193,8 +193,8 @@ func (c *Consensus) pickTarget(ctx context.Context, nodeID string) (Member, erro
 	}
 }
 
-// eligibleTargets returns the voters that may take over leadership, which excludes this node and the archive.
-// If nodeID is set, only that node is considered. Otherwise witnesses are also excluded.
+// eligibleTargets returns the other voting hosts to which leadership may be transferred. A nonempty nodeID
+// restricts the result to that host. Witnesses, which store no databases, are included only if named.
 func (c *Consensus) eligibleTargets(nodeID string) []Member {
 	return slices.DeleteFunc(c.Configuration(), func(m Member) bool {
 		return !m.Voter || archivevoter.Is(m.ID) || m.ID == c.config.Mux.NodeID() || nodeID != "" && m.ID != nodeID ||

@@ -33,10 +33,9 @@ type logSink struct {
 	last map[string]time.Time // when each message was last forwarded; guarded by mu
 }
 
-// newLogger returns a logger for Raft that lowers the level of each message: errors become warnings, warnings
-// become info, and everything else becomes debug. Raft retries the operations that it reports as errors, and
-// operators care about changes of the primary, not of the Raft leader. Routine messages and those about the
-// archive voter are always logged at debug level.
+// newLogger returns a logger that demotes the Raft library's messages, because they rarely need an operator's
+// attention. Errors become warnings, warnings become info, and the rest becomes debug. Some routine messages
+// always become debug.
 func newLogger(to *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard})
 	l.RegisterSink(&logSink{logger: to.With("part", "raft"), last: make(map[string]time.Time)})

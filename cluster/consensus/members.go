@@ -107,8 +107,10 @@ func (c *Consensus) AddNonvoter(ctx context.Context, nodeID, address string, sin
 }
 
 // AddVoter adds a node as a voter, promotes a non-voter, or updates a voter's address. It must be called on the
-// leader and returns once the change is committed. If the since argument is not 0, it must match the log index
-// of the newest configuration; see [Consensus.Settled].
+// leader and returns once the change is committed.
+//
+// To make the call fail if the membership has changed meanwhile, pass the index from [Consensus.Settled]. Zero
+// skips that check.
 func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since uint64) error {
 	return c.changeMembership(ctx, "add voter", nodeID, func() raft.Future {
 		return c.raft.AddVoter(raft.ServerID(nodeID), raft.ServerAddress(address), since, timeLeft(ctx))
@@ -116,8 +118,10 @@ func (c *Consensus) AddVoter(ctx context.Context, nodeID, address string, since 
 }
 
 // Demote turns a voter into a non-voter. It must be called on the leader and returns once the change is
-// committed. If the since argument is not 0, it must match the log index of the newest configuration; see
-// [Consensus.Settled].
+// committed.
+//
+// To make the call fail if the membership has changed meanwhile, pass the index from [Consensus.Settled]. Zero
+// skips that check.
 func (c *Consensus) Demote(ctx context.Context, nodeID string, since uint64) error {
 	return c.changeMembership(ctx, "demote", nodeID, func() raft.Future {
 		return c.raft.DemoteVoter(raft.ServerID(nodeID), since, timeLeft(ctx))

@@ -31,22 +31,21 @@ type dedupPipeline struct {
 	// The remaining fields are used only by the sending goroutine.
 	commit uint64
 	sent   time.Time
-	// missed is closed when a heartbeat to the peer fails. Each request that is sent replaces it with a new
-	// channel, so a closed channel means a failure after the latest request.
+	// The missed channel is closed if a heartbeat to the peer has failed since this pipeline last sent a
+	// request.
 	missed <-chan struct{}
-	// The next channel wakes a paused replication goroutine: it is closed when the local Raft log changes. The
-	// await method creates it on first use, and replaces it after each change.
+	// This channel is closed when the local Raft log changes. It is nil until await first needs it.
 	next <-chan struct{}
-	// idle counts the AppendEntries requests that were dropped as redundant since the local Raft log last
-	// changed.
+	// The idle counter is the number of calls with nothing new to send since the Raft log last changed. At
+	// idleThreshold, such calls start to block.
 	idle int
 }
 
-// idleThreshold delays the pause of Raft's replication goroutine when there is nothing to send. After a log
-// change, the goroutine must make this many redundant AppendEntries calls before it is paused to save CPU time.
+// idleThreshold is how many times Raft's replication goroutine finds nothing to send before it is put to sleep
+// to save CPU time.
 //
-// The delay is needed because an entry is committed shortly after it is stored. A goroutine that paused
-// immediately would be late in sending the new commit index to the peer.
+// An entry is committed shortly after it is sent. A goroutine that slept immediately would be late in telling
+// the peer about the commit.
 const idleThreshold = 20
 
 // AppendEntriesPipeline implements [raft.Transport].
@@ -102,8 +101,8 @@ func (p *dedupPipeline) forwardResponses() {
 	}
 }
 
-// AppendEntries implements [raft.AppendPipeline]. If it drops the request because it carries nothing new, it
-// returns a nil future. That is safe because Raft only uses the futures that it receives from Consumer.
+// AppendEntries implements [raft.AppendPipeline]. A request that carries nothing new may be dropped, and the
+// returned future is then nil. Raft ignores that result and uses only the futures from Consumer.
 func (p *dedupPipeline) AppendEntries(req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(req.Entries) == 0 && req.LeaderCommitIndex == p.commit && time.Since(p.sent) < p.resendInterval && !closed(p.missed) {
@@ -123,11 +122,10 @@ func closed(ch <-chan struct{}) bool {
 	}
 }
 
-// await saves CPU time by blocking Raft's replication goroutine while there is nothing to send to the peer. It
-// returns when the log changes, a heartbeat fails, or the next periodic resend is due.
+// await saves CPU time by blocking Raft's replication goroutine while there is nothing to send. It returns when
+// the log changes, a heartbeat fails, or a periodic resend is due.
 //
-// The first few calls after a log change return immediately, so that Raft can send the new commit index
-// promptly; see idleThreshold.
+// It does not block right after a log change, because a new commit index will soon need sending.
 func (p *dedupPipeline) await() {
 	if p.next == nil || closed(p.next) {
 		p.next, p.idle = p.logChanged.Next(), 0

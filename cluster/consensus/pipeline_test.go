@@ -87,8 +87,8 @@ func TestSparingPipeline(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		send(1, 6)
 		send(0, 6)
-		// After a failed heartbeat, the pipeline sends even a request with no entries and an unchanged commit
-		// index. The peer may have restarted and lost that index.
+		// A request with nothing new is normally dropped, but must be sent after a failed heartbeat. The peer
+		// may have restarted and forgotten the commit index.
 		p.heartbeatFailed.Notify()
 		send(1, 6)
 		send(0, 6)

@@ -89,10 +89,11 @@ func readSnapshot(dir string, machine Machine, configuration *raft.Configuration
 	return meta.Index, nil
 }
 
-// Recover rewrites a stopped node's Raft state so that it is the only member, without contacting other
-// nodes. Entries that only other nodes have are lost, and the entire local log counts as committed. Recover
-// applies the log to machine, and the node continues from the state that machine.Snapshot then returns. The
-// result is durable on return. After a crash, either nothing has changed or Recover can be repeated.
+// Recover rewrites a stopped node's Raft state so that the node is the only member. It contacts no other node.
+// The entire local log counts as committed, and entries that only other nodes have are lost.
+//
+// Recover replays the log into the given state machine, and saves that machine's snapshot as the node's new
+// state. The result is durable on return. If a crash interrupts Recover, it is safe to run it again.
 func Recover(dir string, self Member, machine Machine, logger *slog.Logger) (err error) {
 	store, err := openStore(dir)
 	if err != nil {
@@ -148,8 +149,8 @@ func skipAhead(dir string, store *raftboltdb.BoltStore, snapshots *raft.FileSnap
 		return err
 	}
 	defer func() { err = errors.Join(err, content.Close()) }()
-	// Store the new, much higher term before creating the snapshot in that term. A node's term must never be
-	// lower than that of its snapshot, even after a crash.
+	// Raise this node's term before writing a snapshot with the raised term. Even after a crash, a node's term
+	// must not be lower than its snapshot's.
 	term := max(meta.Term, ballots.current.Term) + recoveryGap
 	if err := store.SetUint64([]byte(keyTerm), term); err != nil {
 		return err

@@ -15,8 +15,8 @@ type fixedSnapshot struct {
 
 func (d fixedSnapshot) Snapshot() ([]byte, error) { return []byte(d.state), nil }
 
-// After Recover has made one node the only member, a node that rejoins receives the recovered state. That
-// holds even if the rejoining node's old log is longer than the recovered node's log was.
+// After Recover has made one node the only member, a former member that rejoins must adopt the recovered state,
+// even if it had more log entries.
 func TestOldLogAfterRecovery(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)

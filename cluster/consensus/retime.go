@@ -30,8 +30,8 @@ func (c *Consensus) timing() Timing {
 	return c.config.Timing
 }
 
-// Retime changes the Heartbeat, Election, LeaderLease and Silence timeouts while Raft runs. Zero values select
-// the defaults. The other fields of t have no effect.
+// Retime applies t.Heartbeat, t.Election, t.LeaderLease and t.Silence while Raft is running, and ignores the
+// other fields of t. Zero values select the defaults.
 func (c *Consensus) Retime(t Timing) error {
 	t = t.withDefaults()
 	if t.LeaderLease > t.Heartbeat || t.Heartbeat > t.Election {
@@ -40,8 +40,8 @@ func (c *Consensus) Retime(t Timing) error {
 	}
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()
-	// Raft rejects a heartbeat timeout below the leader lease. So if the lease shrinks, set it before changing
-	// the heartbeat timeout. If it grows, set it afterward.
+	// Raft requires LeaderLease <= Heartbeat at every step. Use the smaller of the old and new LeaderLease
+	// values while the heartbeat timeout changes.
 	err := setLeaderLease(c.raft, min(t.LeaderLease, c.timing().LeaderLease))
 	c.timers.current.Store(&t)
 	if err = errors.Join(err, c.reloadLocked()); err == nil {

@@ -16,8 +16,8 @@ const (
 	// spareTTL is how long a connection that was dialed in advance is retained if Raft does not use it. It is
 	// short because nothing checks whether the peer is still alive.
 	spareTTL = 5 * time.Second
-	// sparesPerPeer is how many connections are dialed to each voter ahead of an election. A new leader needs
-	// one for the vote request and later heartbeats, and one for log replication.
+	// sparesPerPeer is how many connections are dialed to each of the other voting hosts ahead of an election.
+	// A new leader needs one for the vote request and later heartbeats, and one for log replication.
 	sparesPerPeer = 2
 )
 

@@ -75,8 +75,8 @@ func openSingle(t *testing.T, dir string) (context.Context, *Consensus) {
 	return ctx, c
 }
 
-// A node that crashes during bootstrap can be left with a Raft term on disk but no log entry. Such a node can
-// bootstrap again. If it has also cast a vote, it must instead report that it has Raft state.
+// A crash during bootstrap can leave a Raft term on disk but no log entry. Such a node must be able to
+// bootstrap again. A node that has voted, however, has been in a cluster, and HasState must say so.
 func TestKilledWhileBootstrapping(t *testing.T) {
 	for _, voted := range []bool{false, true} {
 		dir := t.TempDir()
@@ -109,8 +109,8 @@ func TestKilledWhileBootstrapping(t *testing.T) {
 	}
 }
 
-// After an election, the ballot file contains the current Raft term and this node's vote. This shows that
-// lsnode's copies of Raft's unexported stable store keys, such as keyTerm, match the keys that Raft uses.
+// The Raft library does not export the keys under which it stores its term and vote, so this package duplicates
+// them. TestTermIsRaftsName checks that they match, by running an election and reading back the stored values.
 func TestTermIsRaftsName(t *testing.T) {
 	ctx, c := openSingle(t, t.TempDir())
 	if err := c.Bootstrap(ctx); err != nil {

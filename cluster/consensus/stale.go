@@ -5,8 +5,8 @@ import "time"
 const (
 	// pooledPerPeer is how many idle connections Raft's transport retains for each peer.
 	pooledPerPeer = 3
-	// staleWithin is how long retryStale keeps retrying. A request on a connection that the peer has closed is
-	// expected to fail within this time.
+	// staleWithin limits how long a failed request is retried on other pooled connections. Stale connections
+	// fail quickly, so a slower failure has another cause.
 	staleWithin = 500 * time.Millisecond
 )
 

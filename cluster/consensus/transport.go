@@ -133,27 +133,23 @@ func (a *addresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	return raft.ServerAddress(at), nil
 }
 
-// keySeparator separates a peer's address from the key ID of the cluster token in use. Raft's transport
-// pools connections by address, so including the key ID prevents the reuse of connections authenticated
-// with another token.
+// keySeparator joins a peer's address to an ID of the cluster's current secret token. Raft pools connections by
+// address, so after the token changes it stops reusing the old connections.
 const keySeparator = "#"
 
-// peerTransport wraps Raft's network transport. It routes RPCs for the archive voter (an object store that
-// casts the third vote). It also restricts which heartbeats bypass Raft's main loop (see heartbeatRouter), and
-// avoids Raft's replication back-off.
+// peerTransport wraps Raft's network transport, mainly so that a peer catches up promptly after an outage. Raft
+// waits up to ten seconds between attempts once replication has failed repeatedly. To avoid that, peerTransport
+// withholds a replication error until the peer answers a heartbeat again, the peer is removed, or leadership
+// ends.
 //
-// Raft counts replication errors, and after a dozen it waits ten seconds between attempts. peerTransport
-// therefore blocks a failed replication request, and returns the error only when the peer responds to a
-// heartbeat again. Raft then sees one error per outage and retries promptly. Heartbeats continue meanwhile, and
-// Raft caps their back-off at half a heartbeat timeout. The request also returns when the leadership ends or
-// the peer is removed.
+// It also hands incoming heartbeats to heartbeatRouter, and RPCs for the voter that is emulated in object
+// storage to archiveVoter.
 type peerTransport struct {
 	*raft.NetworkTransport
 	member  func(raft.ServerID) (Member, bool)
 	started time.Time
-	// idleInterval slows down Raft traffic that is not urgent. Each heartbeat to a non-voter is delayed by this
-	// much. An AppendEntries request that carries nothing new is normally sent to a host only once per ten
-	// intervals.
+	// idleInterval throttles Raft traffic that is not urgent. It is the extra delay before each heartbeat to a
+	// non-voter. The pause between redundant AppendEntries requests is derived from it.
 	idleInterval time.Duration
 	logChanged   *notify.Notifier // notified when the local log changes
 	// anyResponse is notified when another host responds to a vote request or to an AppendEntries request that
@@ -214,9 +210,8 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. If the peer is the archive, acting as the third voter, the
-// request becomes an AppendEntries request. Every append to the archive already includes this node's newest
-// snapshot, so the snapshot data passed here is not needed.
+// InstallSnapshot implements [raft.Transport]. One peer may be emulated in object storage. For that peer an
+// ordinary append is enough, because each append writes the snapshot as well as the log.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
@@ -290,8 +285,8 @@ func (t *peerTransport) respondedWithin(id raft.ServerID, within time.Duration) 
 	return ok && time.Since(at) < within
 }
 
-// wake releases the AppendEntries calls that are blocked on the given peer. A call that cannot reach its peer
-// blocks instead of returning the error right away, so that Raft does not back off; see peerTransport.wait.
+// wake unblocks the AppendEntries calls that are waiting for the given peer to become reachable. It is called
+// when the peer responds or is removed.
 func (t *peerTransport) wake(id raft.ServerID) { t.notifier(t.responded, id).Notify() }
 
 // wait blocks until the peer responds, the peer is removed, or the leadership ends.

@@ -219,8 +219,8 @@ func (m *members) NodeMeta(limit int) []byte {
 	return data
 }
 
-// check returns an error if the metadata would exceed memberlist's size limit once it includes a role of
-// maximum length and a very large epoch.
+// check returns an error if this node's gossip metadata could outgrow memberlist's size limit. The role and
+// epoch change at run time, so check assumes large values for both.
 func (s meta) check() error {
 	s.Role, s.Epoch, s.DiskFull = strings.Repeat("x", maxRole), 1<<63, true
 	data, err := json.Marshal(s)

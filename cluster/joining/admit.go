@@ -34,8 +34,8 @@ func (j *Joining) admit(ctx context.Context, r nodeRequest) (joinResponse, error
 	if err := checkTiming(j.member.State(), j.member.Timing(), r); err != nil {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, err)
 	}
-	// The joining node rejects all primaries below a certain epoch, and this primary's epoch is too low. Step
-	// down, so that the next primary starts with an epoch that the node accepts.
+	// The joining node has already seen a higher epoch and would reject this primary. GoBeyond raises the
+	// cluster's epoch past it and forces a new election.
 	if r.Promised > term.Epoch() {
 		return joinResponse{}, fmt.Errorf("admit node %s: %w", r.Node.Name, term.GoBeyond(ctx, r.Promised))
 	}
@@ -114,9 +114,8 @@ func (j *Joining) admitWitness(ctx context.Context, r nodeRequest) (joinResponse
 		if rpc.Code(err) == rpc.CodeUnknownMethod {
 			return errOldMember("node " + n.Name)
 		}
-		// A member that cannot be reached does not block the witness from joining, although that member may be
-		// too old to support witnesses. This is safe: a witness never acknowledges a commit, so even an older
-		// primary cannot count it as a replica.
+		// Ignore members whose version cannot be checked. Even if one is too old to know about witnesses, no
+		// data is at risk, because a witness never acknowledges commits.
 		return nil
 	})
 	if err != nil {

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// The error for a joining node whose address a member already uses suggests --advertise. It also suggests
-// removing that member, unless the member is the node that reports the error.
+// TestSameAddress checks the error that a node gets for joining with an existing member's address. The error
+// must suggest --advertise. It must also suggest removing that member, unless that member produced the error.
 func TestSameAddress(t *testing.T) {
 	for _, here := range []bool{true, false} {
 		got := addressConflictError("172.17.0.2:7400", "n1", here).Error()

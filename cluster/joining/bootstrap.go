@@ -81,8 +81,8 @@ func (j *Joining) commitOrigin(ctx context.Context, from Origin) error {
 	return nil
 }
 
-// finishJoin completes a join or bootstrap. It durably records the cluster ID in the data directory and starts
-// gossip. It also removes the files that track an unfinished rejoin or a vote on which node bootstraps.
+// finishJoin completes a join or bootstrap. It durably records the cluster ID, deletes the files that were
+// needed only until then, and starts gossip.
 func (j *Joining) finishJoin(ctx context.Context, id string) error {
 	if err := j.config.Identity.SetWitness(j.config.Node.Witness); err != nil {
 		return err

@@ -42,11 +42,9 @@ const (
 	warnInterval = time.Minute
 )
 
-// NoticeTime limits how long an election is postponed for the sake of a node that runs an older lsnode.
-//
-// If "lsnode recover" has rebuilt the cluster without such a node, the node does not find that out by itself
-// and may try to become primary. The rebuilt cluster's primary has to notify it. NoticeTime allows for that
-// primary to start and send a few notices.
+// NoticeTime is how long a primary may need to start up and tell former members that "lsnode recover" has
+// removed them. Older versions do not find that out by themselves, so their elections are postponed for up to
+// this long.
 const NoticeTime = member.StartTogether + 3*droppedInterval
 
 // ArchivedRecovery is the archive's record that "lsnode recover" rebuilt this cluster on another node after a
@@ -71,18 +69,19 @@ func (j *Joining) handleRecovery(context.Context, string, member.Empty) (recover
 		Address: j.member.Address()}, nil
 }
 
-// Interrupted reports whether this node has not heard from the primary for longer than a failover takes, or not
-// at all since it started. During such an outage, an operator may have run "lsnode recover" on another node.
+// Interrupted reports whether this node has been without a primary for longer than a failover takes, or ever
+// since it started. If so, an operator may have rebuilt the cluster elsewhere, and the local state may be
+// obsolete.
 func (j *Joining) Interrupted() bool {
 	return time.Since(j.primaries.Heard(j.member.State())) > j.member.Timing().Lease+2*state.ClocksDiffer
 }
 
-// AwaitCurrent keeps this node from becoming primary of an obsolete cluster. A cluster is obsolete once an
-// operator has run "lsnode recover" on another node to start a new one. In that case AwaitCurrent blocks,
-// normally until ctx is done, and keeps trying to reach the new cluster so that this node can join it.
+// AwaitCurrent keeps this node from becoming primary if an operator has rebuilt the cluster elsewhere with
+// "lsnode recover". In that case it blocks and keeps trying to reach the new cluster. Once that succeeds, the
+// node is told to stop and rejoin.
 //
-// In an ordinary failover it returns immediately, without any network request. The caller must ensure that the
-// local replicated state is up to date.
+// To keep failover fast, it skips the check unless there has been a longer outage or news of a recovery. The
+// caller must ensure that the local replicated state is up to date.
 func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	s := j.member.State()
 	if s.Primary.Node == "" || len(s.Nodes)+len(s.Dropped) < 2 || !j.Interrupted() && !j.Replaced() {
@@ -104,30 +103,26 @@ func (j *Joining) AwaitCurrent(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// Replaced reports whether this node has learned that its cluster is obsolete, because "lsnode recover" started
-// a new cluster on another node. It sends no request. The node learns this from [Joining.CheckRecovery] or from
-// another member.
+// Replaced returns true if this node already knows that an operator has rebuilt the cluster without it, using
+// "lsnode recover". Unlike [Joining.CheckRecovery], it does not use the network.
 func (j *Joining) Replaced() bool { return j.replaced.Load() }
 
 // Missed reports whether this node is stranded: it has no primary, and it knows that "lsnode recover" has
-// rebuilt the cluster without it.
-//
-// Missed also consults a note of that recovery in the data directory. A restarted node depends on the note,
-// because it looks for a recovery again only after winning an election, which may never happen.
+// rebuilt the cluster without it. That knowledge is also read from disk, because a restarted node without a
+// quorum would not discover it again.
 func (j *Joining) Missed() bool {
 	if !j.Interrupted() {
 		return false
 	}
 	s := j.member.State()
-	// Read the file that notes whether "lsnode recover" rebuilt the cluster without this node. Treat an
-	// unreadable file as absent; CheckRecovery logs the error when it needs the file.
+	// Treat an unreadable file as absent. CheckRecovery logs the error when it needs the file.
 	missed, err := recovery.LoadMissed(j.config.DataDir)
 	return j.Replaced() || err == nil && s.DroppedBy(missed, j.primaries.Heard(s), time.Now())
 }
 
-// CheckRecovery asks the archive and the other nodes whether "lsnode recover" has replaced this node's cluster
-// with a new one. If so, and if a node of the new cluster responds, this node leaves its old cluster
-// ([member.ErrDropped]) to join the new one.
+// CheckRecovery reports whether an operator has rebuilt the cluster without this node, using "lsnode recover".
+// It asks the other nodes and reads the archive. If it reaches the new cluster, it also arranges for this node
+// to stop and join that cluster.
 func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	defer func() { j.replaced.Store(replaced) }()
 	s := j.member.State()
@@ -153,9 +148,8 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	if ctx.Err() != nil {
 		return j.Replaced()
 	}
-	// A run of "lsnode recover" found in the archive does not always make this node's cluster obsolete. Ignore
-	// the run if this cluster comes from a later recovery, or if, for example, it kept working with a primary
-	// throughout.
+	// Ignore a recovery that is recorded in the archive if it predates this cluster's own recovery, or if it
+	// does not make this cluster obsolete.
 	if archived.At.Before(s.RecoveredAt) || !j.droppedBy(ctx, archived.Recovery) {
 		archived = ArchivedRecovery{}
 	}
@@ -169,9 +163,11 @@ func (j *Joining) CheckRecovery(ctx context.Context) (replaced bool) {
 	return true
 }
 
-// shareMissed tells the other members that "lsnode recover" has rebuilt the cluster without them, as this node
-// has learned from the archive. Each member saves the news. If it is elected later, it then knows not to become
-// primary. If it is recovered itself, it picks an epoch above the rebuilt cluster's.
+// shareMissed tells the other members that an operator has abandoned this cluster and started a new one with
+// "lsnode recover".
+//
+// The members save that news, so that none of them becomes primary. If the command is later run on one of them,
+// the news also lets it pick a higher epoch.
 func (j *Joining) shareMissed(ctx context.Context, r state.Recovery) {
 	j.eachOtherMember(ctx, func(ctx context.Context, n state.Node) {
 		if err := j.member.CallAddress(ctx, member.At(n), methodMissed, r, nil); err != nil {
@@ -253,9 +249,9 @@ func (j *Joining) newestRecovery(ctx context.Context, addresses []string) (newes
 	return newest
 }
 
-// Rejoin handles the news that "lsnode recover" has started a new cluster, which is reachable at the given
-// address. If that makes this node's cluster obsolete, Rejoin returns true. It also tells this node to stop
-// with [member.ErrDropped] and to join the new cluster when it starts again.
+// Rejoin reports whether the given run of "lsnode recover" has made this node's cluster obsolete. If so, it
+// makes this node stop with [member.ErrDropped] and join the new cluster at the given address on its next
+// start.
 func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) bool {
 	if !j.droppedBy(ctx, r) {
 		return false
@@ -266,12 +262,11 @@ func (j *Joining) Rejoin(ctx context.Context, r state.Recovery, address string) 
 	return true
 }
 
-// droppedBy reports whether this node must give up its cluster because "lsnode recover" started a new one on
-// another node.
+// droppedBy reports whether this node must switch to the new cluster that the given run of "lsnode recover"
+// created.
 //
-// The command is meant for a cluster that is down. If this cluster kept working with a primary, the command was
-// a mistake, and droppedBy returns false. This node may have restarted and forgotten that primary, so droppedBy
-// also asks the other members.
+// That command is meant for a cluster that is down, so droppedBy returns false if the old cluster kept working.
+// It asks the other members about that, since this node may have restarted and not know.
 func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 	s := j.member.State()
 	if !s.DroppedBy(r, j.primaries.Heard(s), time.Now()) {
@@ -283,17 +278,16 @@ func (j *Joining) droppedBy(ctx context.Context, r state.Recovery) bool {
 			lived.Store(true)
 		}
 	})
-	// If any member confirms that this cluster kept working while "lsnode recover" ran, keep the cluster. Also
-	// keep it if ctx was canceled, because such a confirmation may have been cut off.
+	// Stay in the old cluster if any member saw it keep working. Also stay if ctx was canceled, because some
+	// responses may be missing.
 	return !lived.Load() && ctx.Err() == nil
 }
 
-// sawPrimaryThrough reports whether a member can confirm that this cluster kept working while "lsnode recover"
-// ran on another node. It returns false if the member does not respond, has only just started, or has already
-// joined the new cluster that the command created.
+// sawPrimaryThrough asks a member whether the cluster still had a primary when "lsnode recover" was run, which
+// would make that command a mistake. It returns false if the member does not respond or cannot know.
 func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.Recovery) bool {
-	// First check which cluster the member is in. If it has joined the new one that "lsnode recover" created,
-	// it can no longer say whether the old cluster had a primary.
+	// A node that has already moved to the recovered cluster would answer for that cluster instead of the old
+	// one, so do not ask it.
 	var theirs recoveryResponse
 	if j.member.CallAddress(ctx, member.At(n), methodRecovery, member.Empty{}, &theirs) == nil &&
 		theirs.Recovery.Epoch > j.member.State().Recovered {
@@ -306,9 +300,8 @@ func (j *Joining) sawPrimaryThrough(ctx context.Context, n state.Node, r state.R
 		}
 		return answer.Lived, nil
 	}
-	// Before asking the member whether its cluster had a primary at the time of the recovery, ask about a date
-	// next year. A member that has just started cannot know and always answers yes, so a yes here exposes it.
-	// This trick also works with older versions of lsnode.
+	// A node that has just started answers yes to any date. Detect such a node, whatever its version, by first
+	// asking about next year.
 	if unknown, err := lived(time.Now().AddDate(1, 0, 0)); err != nil || unknown {
 		return false
 	}

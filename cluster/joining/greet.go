@@ -12,15 +12,13 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Greet asks the other members, at startup, whether another process is running with this node's identity. If
-// so, Greet marks this node as removed with [member.ErrTwin].
+// Greet asks the other members at startup whether another process is already running with this node's ID, as
+// happens when a data directory is copied. If so, Greet shuts this node out with [member.ErrTwin].
 //
-// Such a duplicate results from copying a data directory. Its votes and lease grants would count as the
-// original's, and could contradict those that the original has made since the copy. A restarted member
-// therefore does not vote, grant leases or gossip its address until Greet has returned.
+// Two processes with one ID could cast conflicting votes. A restarted member therefore must not vote, grant
+// leases or gossip until Greet has returned.
 //
-// Greet waits at most one lease duration for responses. The leader repeats the check when this node announces
-// itself.
+// Greet waits at most one lease duration. The leader repeats the check later.
 func (j *Joining) Greet(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, j.member.Timing().Lease)
 	defer cancel()
@@ -48,8 +46,8 @@ func (j *Joining) Greet(ctx context.Context) {
 func (j *Joining) handleGreet(ctx context.Context, r nodeRequest) error {
 	known, ok := j.member.State().Nodes[r.Node.ID]
 	if !ok {
-		// The sender's ID is not in the member list, so no member can be using the same ID. If the sender was
-		// removed, it learns that from the leader.
+		// No member has the sender's ID, so the sender is not a duplicate. If it was removed from the cluster,
+		// the leader will tell it.
 		return nil
 	}
 	return j.checkNoClone(ctx, known, r)

@@ -19,16 +19,16 @@ import (
 const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
-	// methodLived asks whether the receiver's cluster stayed alive, with a primary, when "lsnode recover" was
-	// run on another node. If it did, the recovery was a mistake.
+	// methodLived asks a node whether its cluster has had a primary ever since a given time. A yes shows that
+	// running "lsnode recover" at that time was unnecessary.
 	methodLived = "cluster.lived"
 	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
 	// again. The rebuilt cluster's primary sends it.
 	methodDropped = "cluster.dropped"
 	// methodRecovery asks a node about the last run of "lsnode recover" in its cluster.
 	methodRecovery = "cluster.recovery"
-	// methodMissed warns the other members that their cluster is obsolete. A node sends it after learning from
-	// the archive that "lsnode recover" has started a new cluster without them.
+	// methodMissed tells a member that an operator has abandoned its cluster and started a new one with "lsnode
+	// recover".
 	methodMissed = "cluster.missed"
 	// methodJoin requests admission to the cluster. A node that is not the leader forwards the request to the
 	// leader, as it does for methodJoinWitness, methodAnnounce and methodForget.
@@ -37,8 +37,8 @@ const (
 	// that an older primary fails the request instead of admitting the witness as a replica.
 	methodJoinWitness = "cluster.joinWitness"
 	methodAnnounce    = "cluster.announce" // reports a member's current address and settings
-	// methodForget helps to undo a mistaken "lsnode recover". The node on which the command ran asks its
-	// original cluster to remove it from the members, so that it can join afresh.
+	// methodForget asks a cluster to remove the sender, so that the sender can join afresh. A node uses it to
+	// return after "lsnode recover" has split it off by mistake.
 	methodForget = "cluster.forget"
 )
 
@@ -84,8 +84,7 @@ type Primary interface {
 	// GoBeyond makes this node step down as primary, and ensures that the next primary's epoch exceeds the
 	// given one. Call it when another node has already reached that epoch.
 	//
-	// The caller's own request cannot continue without a primary, so GoBeyond always returns an error to pass
-	// on. After a successful step-down, that error is [member.ErrNoPrimary].
+	// It never returns nil. On success it returns [member.ErrNoPrimary], since the cluster now has no primary.
 	GoBeyond(ctx context.Context, epoch uint64) error
 }
 

@@ -10,23 +10,22 @@ import (
 )
 
 // An operator may run "lsnode recover" on a node that was only partitioned, while a quorum of the other nodes
-// kept running. There are then two clusters. The side that had a primary throughout survives, and the recovered
-// node rejoins it. The recovered node takes these steps:
+// kept running. There are then two clusters. The original one survives, and the recovered node rejoins it in
+// these steps:
 //
-//	query the other nodes ─▶ ask them to remove it ─▶ discard its Raft state ─▶ join
+//	query the other nodes ─▶ get removed as a member ─▶ discard the Raft state ─▶ join
 //
-// This order ensures that a node that has discarded its Raft log never counts as a voter.
+// The removal must come first, because a voter that forgets its Raft log could help to lose committed entries.
 
-// livedRequest asks whether the receiver's cluster had a primary at a given time. The sender passes the time at
-// which "lsnode recover" ran, to find out whether that recovery was a mistake.
+// livedRequest asks a node whether its cluster has kept working since the given time. If so, running "lsnode
+// recover" at that time was a mistake, because the command is meant for a cluster that is down.
 type livedRequest struct {
 	At time.Time `json:"at"`
 }
 
 type livedResponse struct {
-	// Lived is true if the responding node's cluster has kept working from the time in the request until now.
-	// Short gaps without a primary are tolerated. A node that has just started cannot know yet, and also
-	// answers true.
+	// Lived is true if the cluster has had a primary, apart from short gaps, ever since livedRequest.At. A node
+	// that has just started does not know yet, and assumes true.
 	Lived   bool `json:"lived"`
 	Primary bool `json:"primary"` // the responding node has heard from a primary within the last lease duration
 }
@@ -45,11 +44,10 @@ func (j *Joining) LivedThrough(at time.Time) bool {
 	return time.Since(heard) < maxPrimarySilence && s.LivedThrough(at, heard)
 }
 
-// handleLived reports whether this node's cluster has kept working, with a primary, since the time in the
-// request. The answer shows whether a run of "lsnode recover" at that time was a mistake.
+// handleLived reports whether this node's cluster has had a primary ever since the requested time.
 //
-// A node that has just started and cannot know yet answers yes. That is the safe answer, because a no can make
-// nodes abandon a working cluster.
+// A node that has just started does not know yet, and answers yes. A wrong no could make the caller treat a
+// working cluster as dead.
 func (j *Joining) handleLived(r livedRequest) livedResponse {
 	if r.At.IsZero() {
 		return livedResponse{}
@@ -61,11 +59,10 @@ func (j *Joining) handleLived(r livedRequest) livedResponse {
 	return livedResponse{Lived: j.LivedThrough(r.At), Primary: time.Since(heard) < j.member.Timing().Lease}
 }
 
-// droppedNodesLived checks whether "lsnode recover" was run by mistake on a cluster that was still working. It
-// asks the nodes that the command left out, and returns true if any of them says that the old cluster kept its
-// primary. Nodes that do not answer are ignored.
+// droppedNodesLived asks the nodes that "lsnode recover" removed whether their cluster kept working, which
+// would make the recovery a mistake. It returns true if any node says yes.
 //
-// If one of the nodes that say so is in contact with a primary now, droppedNodesLived also returns that node.
+// The second result is a node that said yes and currently has a primary, or nil.
 func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived bool, by *state.Node) {
 	if s.RecoveredAt.IsZero() {
 		return false, nil
@@ -95,12 +92,12 @@ func (j *Joining) droppedNodesLived(ctx context.Context, s *state.State) (lived 
 	return lived, by
 }
 
-// yield makes this node rejoin its original cluster through the given node. It is used when "lsnode recover"
-// was run on this node although the original cluster was still alive. This node's commits since the recovery
-// are later quarantined, like those of a former primary.
+// yield undoes a mistaken "lsnode recover" by arranging for this node to rejoin its original cluster through
+// the given member. It reports whether it succeeded. Commits made here since the recovery are later
+// quarantined.
 //
-// yield reports whether this node is now set to rejoin. It refuses if other nodes have joined this node since
-// the recovery, because an operator must then choose between the two clusters.
+// It refuses if the recovered cluster has gained other members, because an operator must then choose between
+// the two clusters.
 func (j *Joining) yield(ctx context.Context, to state.Node) bool {
 	s := j.member.State()
 	if len(s.Nodes) > 1 {

@@ -10,12 +10,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// handleAnnounce runs on the leader when a node reports its address and settings. It checks that the node is
-// still a member and that no other process uses its ID. It then updates the node in the replicated state and in
-// the Raft configuration.
+// handleAnnounce runs on the leader when a node reports its address and settings. It records them, after
+// checking that the node is still a member and that no other process uses its ID.
 //
-// The result shows how far the leader's replicated state has advanced. The node considers its own copy up to
-// date once the copy has advanced as far.
+// It returns the leader's current epochs, from which the node can tell when it has caught up with the Raft log.
 func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Progress, error) {
 	if err := j.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Progress{}, err
@@ -23,9 +21,9 @@ func (j *Joining) handleAnnounce(ctx context.Context, r nodeRequest) (member.Pro
 	current := j.member.State()
 	known, ok := current.Nodes[r.Node.ID]
 	if j.member.Dropped(r.Node.ID) {
-		// "lsnode recover" rebuilt this cluster without the sender, so the sender must normally discard its
-		// Raft state and join again. But if the old cluster kept working, the recovery was a mistake and the
-		// old cluster must survive. In that case return a retryable error, so that the sender keeps its state.
+		// The announcing node was removed by "lsnode recover", so it must normally discard its Raft state and
+		// rejoin. But if its old cluster is still working, the recovery was a mistake. In that case return a
+		// retryable error, so that the node keeps its state.
 		if lived, _ := j.droppedNodesLived(ctx, current); lived {
 			return member.Progress{}, fmt.Errorf("announce node %s: %w", r.Node.Name, member.ErrNoPrimary)
 		}

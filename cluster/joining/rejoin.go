@@ -28,9 +28,8 @@ type rejoin struct {
 	Peers   []string `json:"peers"`
 }
 
-// droppedInterval is how often a primary notifies the nodes that "lsnode recover" dropped. It is short
-// because those nodes may form a quorum of the old configuration and elect their own primary until they are
-// notified.
+// droppedInterval is how often a primary asks the members that "lsnode recover" removed to rejoin. It is short
+// because, until they are told, they could elect a primary of their own.
 const droppedInterval = 2 * time.Second
 
 // droppedRequest notifies a node that "lsnode recover" has rebuilt the cluster without it.
@@ -44,16 +43,15 @@ type droppedRequest struct {
 	At time.Time `json:"at,omitzero"`
 }
 
-// TellDropped reunites the nodes after "lsnode recover" has rebuilt the cluster from one of them. It runs on
-// the rebuilt cluster's primary until ctx is done, and periodically invites the nodes that were left out to
-// join.
+// TellDropped runs on the primary until ctx is done. The "lsnode recover" command removes all members but one,
+// and TellDropped periodically invites the removed nodes to rejoin.
 //
-// If those nodes kept working as a cluster, the recovery was a mistake. TellDropped then tries to move this
-// node back to their cluster instead, and returns once that move is arranged.
+// If those nodes turn out to have a working cluster of their own, TellDropped tries to move this node into it
+// instead, and returns on success.
 func (j *Joining) TellDropped(ctx context.Context) {
-	// The loop below asks the former members whether their cluster kept working after "lsnode recover" ran
-	// here. Their clocks may differ from this host's, so they cannot tell for the first few seconds. If the
-	// command has only just run, wait out that period.
+	// The former members will be asked whether they have had a primary since "lsnode recover" ran. To allow for
+	// clock skew, they disregard the first few seconds after that time. Wait that out, or they would wrongly
+	// answer no.
 	select {
 	case <-time.After(min(2*state.ClocksDiffer-time.Since(j.member.State().RecoveredAt), 2*state.ClocksDiffer)):
 	case <-ctx.Done():
@@ -75,8 +73,8 @@ func (j *Joining) TellDropped(ctx context.Context) {
 	}
 }
 
-// notifyDropped invites former members to join the cluster again, after "lsnode recover" has rebuilt it without
-// them. It skips nodes that have already rejoined.
+// notifyDropped sends a request to rejoin to each node that "lsnode recover" removed and that has not returned
+// yet.
 func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	for id, n := range s.Dropped {
 		if !j.member.Dropped(id) {
@@ -92,12 +90,11 @@ func (j *Joining) notifyDropped(ctx context.Context, s *state.State) {
 	}
 }
 
-// handleDropped handles an invitation from a new cluster that "lsnode recover" created without this node. It
-// arranges for this node to leave its old cluster and join the new one. An invitation that arrives after the
-// move is ignored.
+// handleDropped handles a request to join a cluster that was rebuilt with "lsnode recover". It arranges for
+// this node to stop and rejoin, unless it has already done so.
 //
-// If the old cluster kept working, the recovery was a mistake, and handleDropped refuses with an error. It also
-// refuses if this node has just started and cannot tell yet.
+// It returns an error if this node's current cluster may still be working, because the recovery would then be a
+// mistake.
 func (j *Joining) handleDropped(r droppedRequest) error {
 	if r.ID != j.member.Self() || r.Recovered <= j.member.State().Recovered {
 		return nil
@@ -132,10 +129,11 @@ func endRejoin(dataDir string) error {
 	return nil
 }
 
-// BeginRejoin prepares the data directory of a node that must join again after "lsnode recover". It deletes the
-// obsolete Raft state and clears the cluster ID, but keeps the promised epoch and the databases. It returns the
-// peers to join through: those saved in rejoin.json, followed by the given ones. If there is no rejoin.json, it
-// does nothing and returns nil.
+// BeginRejoin resets the data directory of a node that has been told to rejoin after "lsnode recover", and
+// returns the peers to contact. For any other node, it does nothing and returns nil.
+//
+// It deletes the Raft state and the cluster ID. It keeps the databases and the highest epoch that the node has
+// accepted.
 func BeginRejoin(dataDir string, identity *identity.Identity, known []string) (peers []string, err error) {
 	var r rejoin
 	if err := durable.ReadJSON(filepath.Join(dataDir, rejoinFile), rejoinVersion, &r); err != nil {

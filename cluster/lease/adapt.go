@@ -16,11 +16,11 @@ const (
 // the delay exceeds half the lease duration.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall returns the timing level to switch to after a lease renewal was late by the given delay. It picks
-// the lowest level above the given one whose lease would survive 1.5 times the delay, but at most [LevelWAN].
+// AfterStall chooses a longer lease after a renewal was late by the given delay. It returns the lowest preset
+// above the current one that tolerates 1.5 times the delay, or else the highest preset.
 //
-// If the delay exceeds even the longest lease, the level rises by only one step. No lease would have survived
-// such an outage, so the delay says nothing about the right level.
+// A delay beyond the longest lease is an outage, which says little about the right duration. It raises the
+// preset by only one step.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -39,11 +39,11 @@ func AfterStall(level Level, delay time.Duration) Level {
 // renewals have been fast enough for that shorter lease for a while.
 type Adapter struct {
 	quiet time.Duration
-	// level is the preset lease duration under which the renewal delays were measured. The measurements are
-	// discarded when it changes.
+	// level is the last lease setting that the Adapter saw. When the setting changes, the Adapter discards its
+	// measurements.
 	level Level
-	// quietSince is when lease renewals were last too slow to allow a shorter lease. The lease is shortened
-	// once this time is long enough ago. A change of the lease duration also resets it.
+	// quietSince is the start of the current run of lease renewals that were all fast enough for a shorter
+	// lease. Changing the lease duration starts a new run.
 	quietSince time.Duration
 	slow       []slowRenewal // slow renewals within slowWindow, oldest first
 }
@@ -73,8 +73,8 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.slow = append(a.slow, slowRenewal{now, delay})
 }
 
-// Next returns the timing level (the lease duration preset) that the cluster should use, given its current
-// level. If lease renewals have repeatedly been slow, Next also returns the longest of their delays.
+// Next returns the lease preset that the cluster should use, given the current one. If renewals have repeatedly
+// been late, it also returns the worst delay.
 func (a *Adapter) Next(now time.Duration, level Level) (next Level, delay time.Duration) {
 	a.advance(now, level)
 	switch {

@@ -29,8 +29,7 @@ func TestAfterStall(t *testing.T) {
 		{LevelLAN, 300 * ms, LevelMedium},
 		{LevelLAN, 700 * ms, LevelMedium},
 		{LevelLAN, 1200 * ms, LevelWAN},
-		// A one-minute delay is an outage that no lease would survive. Jumping to the longest lease would not
-		// help, so the lease grows by just one step.
+		// A delay that exceeds even the longest lease must raise the level by only one step.
 		{LevelLAN, time.Minute, LevelMedium},
 		{LevelMedium, 800 * ms, LevelWAN},
 		{LevelWAN, 3000 * ms, LevelWAN},

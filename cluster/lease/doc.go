@@ -16,10 +16,10 @@
 // early. Its lease therefore expires before the promises of the quorum that granted it, regardless of Raft's
 // timers.
 //
-// A voter can skip the wait if the old primary reports that it has made its databases read-only. That report
-// also covers all earlier primaries. The voter must be sure that the report came from the latest primary, so
-// each candidate names the latest primary in its Raft log. The log is reliable for this purpose, because no
-// other node can become primary between that one and the candidate.
+// The latest primary can end the voters' wait early by reporting that it has made its databases read-only. A
+// report from an earlier primary is not enough, so each candidate tells the voters which primary was the
+// latest. The candidate knows this for certain: promotions are recorded in the Raft log, and announcing a
+// candidacy there cancels all earlier candidacies.
 //
 // L varies with the timing [Level], which an [Adapter] chooses. Safety never depends on nodes agreeing about
 // the level:

@@ -21,8 +21,8 @@ type Holder struct {
 	// expiries maps a node ID to the time when the node's grant of the lease stops counting. The safety margin
 	// is already subtracted.
 	expiries map[string]time.Duration
-	// grants holds, by node ID, the lease duration and safety margin that produced the node's current expiry
-	// time. The archive has no entry when it acts as a voter, because it reports only an expiry time.
+	// The grants map holds, by node ID, the timing of the longest-lasting grant that was passed to
+	// [Holder.Granted].
 	grants   map[string]Timing
 	resigned bool
 }
@@ -37,23 +37,20 @@ func NewHolder(epoch uint64, self string, timing Timing) *Holder {
 // Epoch returns the lease's epoch.
 func (h *Holder) Epoch() uint64 { return h.epoch }
 
-// SetVoters sets the voters whose grants count toward the lease. Pass the voters of the newest Raft
-// configuration, even if it is not committed yet.
+// SetVoters sets the nodes of which a quorum must grant the lease. Pass the voters of this primary's newest
+// Raft configuration, even if it is not committed yet.
 //
-// Never pass a configuration that a later Raft leader wrote. Its voters may already support a new primary, so
-// counting their old grants could allow two writers.
+// Once another Raft leader has taken over, do not pass its configuration. Those voters may already support a
+// new primary, so counting them could allow two writers.
 //
-// Adding a voter can raise the quorum. To keep the lease valid, obtain a grant from the new node before it
-// becomes a voter.
+// Adding a voter can raise the quorum. To keep the lease valid, have the new node grant it first.
 func (h *Holder) SetVoters(ids []string) {
 	if !slices.Equal(h.voters, ids) {
 		h.voters = slices.Clone(ids)
 	}
 }
 
-// Answered records that a node has granted a lease renewal that was sent at the given time. It assumes that the
-// node granted the lease duration that this Holder was created with. For any other duration, use
-// [Holder.Granted].
+// Answered is shorthand for [Holder.Granted] with the lease duration that was passed to [NewHolder].
 func (h *Holder) Answered(node string, sent time.Duration) { h.Granted(node, sent, h.timing) }
 
 // Granted records that a node has granted a lease renewal that the primary sent at the given time. The node's
@@ -67,12 +64,8 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 	}
 }
 
-// Promised records that a node has granted the lease until the given time. The caller must already have
-// subtracted the safety margin from that time. If an earlier grant from the node expires later, that grant
-// still counts.
-//
-// Promised is meant for a voter that chooses its own lease duration, such as the archive. For other nodes, use
-// [Holder.Granted].
+// Promised is like [Holder.Granted], but takes the time at which a node's grant of the lease expires. The
+// caller must already have subtracted the safety margin. It never shortens an earlier grant.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until
@@ -82,8 +75,8 @@ func (h *Holder) Promised(node string, until time.Duration) {
 // Votes reports whether a node is a voter.
 func (h *Holder) Votes(node string) bool { return slices.Contains(h.voters, node) }
 
-// Strike stops counting a voter's grant toward the lease. A primary that gives a grant back early must call
-// Strike first, because the voter is then free to support another candidate.
+// Strike makes the lease stop depending on the given voter. Call it before telling that voter that it is free
+// to support another candidate.
 func (h *Holder) Strike(node string) { delete(h.expiries, node) }
 
 // Fresh reports whether the lease that a node has granted is still valid at now, allowing for the safety
@@ -99,16 +92,15 @@ func (h *Holder) Heard(node string) time.Duration { return h.sent[node] }
 // Resign ends the lease permanently.
 func (h *Holder) Resign() { h.resigned = true }
 
-// Sole reports whether this node is the only voter. No other node can then become primary, even after this
-// node's term ends.
+// Sole reports whether this node is the only voter. If so, no other node can become primary, and writes need
+// not stop when this node steps down.
 func (h *Holder) Sole() bool { return len(h.voters) == 1 && h.voters[0] == h.self }
 
-// Until returns when the primary's lease expires, which is the last moment at which a quorum of voters' grants
-// is still valid. It returns [Forever] for a sole voter, and zero if there is no lease.
+// Until returns when the primary's lease expires, which is when it loses the support of a quorum. It returns
+// [Forever] for a sole voter, and zero if there is no lease.
 //
-// With several voters, the remaining lease never exceeds this node's maximum lease duration ([Voter.Record]). A
-// former primary relies on that to wait out its own lease. The archive, acting as a voter, can grant more than
-// the maximum, but it cannot form a quorum alone.
+// With several voters, the time left never exceeds [Voter.Record], so a former primary knows how long its lease
+// can last. The archive may grant longer leases, but it cannot form a quorum alone.
 func (h *Holder) Until() time.Duration {
 	if h.resigned || !slices.Contains(h.voters, h.self) {
 		return 0
@@ -134,8 +126,8 @@ func (h *Holder) Until() time.Duration {
 // Timing returns the duration and safety margin of the current lease. No other primary can start before
 // [Holder.Until] plus that margin.
 //
-// The voters that uphold the lease may have granted different durations. Timing then reports the shortest, to
-// be conservative. Without any such grant, it returns the timing that was passed to [NewHolder].
+// If voters granted different durations, Timing returns the shortest that the lease depends on. If none is
+// known, it returns the timing passed to [NewHolder].
 func (h *Holder) Timing() Timing {
 	until, timing, found := h.Until(), h.timing, false
 	for _, v := range h.voters {

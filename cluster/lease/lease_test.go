@@ -76,11 +76,10 @@ type step struct {
 	at  time.Duration
 	op  string // renew, ask, fenced, primary or deposed
 	arg uint64 // epoch
-	// last is the epoch of the previous primary. It is used only when op is "ask", which simulates a
-	// candidate's request.
+	// The last field is the previous primary's epoch, which is passed to Voter.Ask. Other operations ignore it.
 	last uint64
-	// want is the expected result: "ok" if the voter agrees, "no" if it denies a renewal, "refuse" if it
-	// rejects a candidate, or how long a candidate must wait. It is empty for events without a result.
+	// want is the expected result. For a renewal, it is "ok" or "no". For a candidate's request, it is "ok",
+	// "refuse" or a time to wait. Other events have none.
 	want string
 }
 

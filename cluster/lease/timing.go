@@ -14,9 +14,8 @@ type Timing struct {
 	Margin  time.Duration // how long before the expiry a primary stops writing; 100 ms at LevelLAN
 }
 
-// Shortened returns the timing to use when the primary requested t.Lease and a voter granted the given
-// lease duration. It returns t if the grant is not shorter. Otherwise it returns the granted duration, with
-// a margin and renewal interval that suit that duration.
+// Shortened returns t scaled down to the given lease duration, with a renewal interval and safety margin to
+// match. If that duration is not shorter than t.Lease, it returns t unchanged.
 func (t Timing) Shortened(lease time.Duration) Timing {
 	if lease >= t.Lease {
 		return t

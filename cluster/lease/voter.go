@@ -5,15 +5,14 @@ import (
 	"time"
 )
 
-// Voter is the side of the lease that grants renewals. Each grant is a promise to support no other candidate
-// until the lease expires. Every node, including the primary, has one Voter for the lifetime of its process.
+// Voter grants lease renewals to a primary. Each grant is a promise to support no other candidate until the
+// lease expires. Every node, including the primary, has one Voter for the lifetime of its process.
 //
-// The voter's "record" is the longest lease duration that it may grant. A restarted voter has forgotten its
-// grants, so it makes candidates wait for the recorded duration instead. A longer duration must therefore be on
-// disk before the voter grants it. The caller stores the record: see [Voter.NextRecord].
+// A Voter forgets its promises when it restarts, so it then waits out the longest lease that it could have
+// granted. The caller keeps that maximum on disk; see [Voter.NextRecord].
 type Voter struct {
-	// timing is the configured timing. The voter may grant a lease of up to timing.Lease without first storing
-	// that duration on disk.
+	// timing is the configured timing. A restarted voter waits at least timing.Lease before it supports a
+	// candidate, so leases up to that length are always safe to grant.
 	timing   Timing
 	promised uint64        // highest epoch of any candidate that this voter has accepted; lower epochs are refused
 	started  time.Duration // reading of the node's monotonic clock when the process started
@@ -24,12 +23,11 @@ type Voter struct {
 	// primaryEpoch is this node's epoch while it is primary, and 0 otherwise.
 	primaryEpoch uint64
 
-	// The record field is the longest lease that this voter may grant now. It can exceed the configured lease
-	// duration, but only after the higher limit has been saved to disk.
+	// The record field is the longest lease that this voter may grant now. It is the configured lease duration,
+	// or a longer one that has been saved to disk.
 	record time.Duration
-	// needed lists the long leases that may still be running, so that the maximum lease duration on disk is not
-	// lowered too early. It maps a lease duration to the time when the last such lease expires. Only durations
-	// above the configured one are listed.
+	// The needed map holds, for each lease duration in use above timing.Lease, the time when the last such
+	// lease expires. Until then, [Voter.NextRecord] must not return less.
 	needed map[time.Duration]time.Duration
 }
 
@@ -40,23 +38,21 @@ func NewVoter(timing Timing, promised uint64, started time.Duration) *Voter {
 		record: timing.Lease, needed: map[time.Duration]time.Duration{}}
 }
 
-// Restore passes in the maximum lease duration that the previous process saved to disk. That process may have
-// granted such a lease just before it exited. The voter therefore makes candidates wait that long, counted from
-// its own start. Call Restore before any other method.
+// Restore tells a restarted voter the longest lease that it could have granted before the restart. The voter
+// supports no new primary until such a lease would have expired. Call Restore before any other method.
 func (v *Voter) Restore(record time.Duration) {
 	v.Recorded(record)
 	v.hold(v.started, v.record)
 }
 
-// Record returns the longest lease that the voter may grant now. The result is never less than the configured
+// The Record method returns the longest lease that the voter may grant now, which is at least the configured
 // lease duration.
 func (v *Voter) Record() time.Duration { return v.record }
 
-// Limit caps a requested lease duration at the maximum that this node has saved to disk. It also remembers the
-// request, so that [Voter.NextRecord] can raise the maximum.
+// Limit caps a lease duration at the time that this node would wait after a restart for old leases to expire.
+// Call it for each renewal that this node receives or sends.
 //
-// Call Limit for each renewal that this node receives, and for each one that it sends as primary. The node then
-// knows, even after a restart, that no lease it granted or held can last longer than the maximum.
+// Limit also remembers the full duration, so that [Voter.NextRecord] can raise the cap for later renewals.
 func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	covered := min(lease, v.record)
 	v.need(now, lease)
@@ -64,11 +60,11 @@ func (v *Voter) Limit(now, lease time.Duration) time.Duration {
 	return covered
 }
 
-// NextRecord returns the maximum lease duration that the caller should save to disk next. After a restart, the
-// voter waits that long for forgotten leases to expire. The result therefore covers every granted or requested
-// lease that may still be running. It is never below floor or the configured lease duration.
+// NextRecord returns the duration that the caller should save to disk, to tell a restarted voter how long its
+// earlier leases could last. The result covers every lease that may still be running, and is at least floor and
+// the configured lease duration.
 //
-// A lower maximum takes effect immediately. A higher one takes effect only after the caller has saved it and
+// A lower value limits new leases immediately. A higher one applies only after the caller has saved it and
 // called [Voter.Recorded]. Only one save may be in progress at a time.
 func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	maps.DeleteFunc(v.needed, func(_, until time.Duration) bool { return now >= until })
@@ -80,13 +76,12 @@ func (v *Voter) NextRecord(now, floor time.Duration) time.Duration {
 	return next
 }
 
-// Recorded allows the voter to grant leases up to the given duration. Call it after storing that duration on
-// disk. The duration must be the latest result of [Voter.NextRecord].
+// Call Recorded after saving the latest result of [Voter.NextRecord] to disk. The voter may then grant leases
+// that long, because it will know to wait them out after a restart.
 func (v *Voter) Recorded(record time.Duration) { v.record = max(v.timing.Lease, record) }
 
-// need notes that a lease of the given duration starts now. A restarted voter waits out its forgotten leases by
-// using a maximum duration saved on disk. This note keeps that maximum from being lowered before the lease
-// expires.
+// need keeps [Voter.NextRecord] from returning less than the given duration until a lease of that length,
+// starting now, has expired.
 func (v *Voter) need(now, lease time.Duration) {
 	if lease > v.timing.Lease {
 		v.needed[lease] = max(v.needed[lease], now+lease)
@@ -99,16 +94,14 @@ func (v *Voter) hold(now, lease time.Duration) {
 	v.need(now, lease)
 }
 
-// Promised returns the highest candidate epoch that [Voter.Ask] has accepted, in this process or an earlier
-// one. The node must not accept or acknowledge anything from a lower epoch.
+// Promised returns the highest epoch in which this voter has supported a candidate for primary, even before a
+// restart. The node must not accept or acknowledge commits from lower epochs.
 func (v *Voter) Promised() uint64 { return v.promised }
 
-// Renew handles a primary's request to renew its lease, and reports whether the voter grants it. The voter
-// refuses if it has accepted a candidate with a higher epoch, or has been told that writes in this epoch have
-// stopped.
+// Renew reports whether the voter grants a primary's request to renew its lease. The voter refuses if it has
+// supported a candidate in a higher epoch, or knows that this primary has stopped writing.
 //
-// It also refuses a lease longer than [Voter.Record]. If the voter restarted, it could otherwise support
-// another candidate while that lease was still valid.
+// It also refuses a lease that is longer than the voter would wait out after a restart; see [Voter.Limit].
 func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool {
 	if epoch < v.promised || epoch <= v.fenced || lease > v.record {
 		return false
@@ -121,16 +114,15 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 // told that the term has ended, through [Voter.Deposed] or [Voter.Fenced].
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
-// Deposed records that this node is no longer primary, but that some of its databases may stay writable until
-// its lease expires. This node therefore supports no candidate for the maximum lease duration. That is long
-// enough, because it never requests a lease above that maximum.
+// Call Deposed when this node stops being primary but its databases may still be writable. The voter then makes
+// candidates wait until the longest lease that this node could hold has expired.
 func (v *Voter) Deposed(now time.Duration) {
 	v.primaryEpoch = 0
 	v.hold(now, v.record)
 }
 
-// Fenced records a primary's notice that writes have stopped permanently in the given epoch and in all lower
-// epochs.
+// Call Fenced when a primary reports that writes have stopped permanently in the given epoch and all lower
+// ones. The voter then stops renewing those epochs' leases, and need not wait for them to expire.
 func (v *Voter) Fenced(epoch uint64) {
 	v.fenced = max(v.fenced, epoch)
 	if v.primaryEpoch <= epoch {
@@ -145,22 +137,21 @@ func (v *Voter) FencedUpTo() uint64 { return v.fenced }
 // Decision says whether a voter supports a candidate that wants to become primary. It is the result of
 // [Voter.Ask].
 type Decision struct {
-	// Answer is true if the voter accepts the candidate. The voting node must then save the candidate's epoch
-	// to disk before it replies with its own database positions.
+	// The Answer field is true if the voter supports the candidate. The caller must save the candidate's epoch
+	// to disk before responding.
 	Answer bool
 	// Refuse is true if the voter rejects the candidate, because it has already accepted a higher epoch.
 	Refuse bool
-	// Wait is how long to wait before asking again, if the voter cannot decide yet because the old primary may
-	// still be writing. Ask again sooner if the old primary reports that it has stopped.
+	// Wait is positive if the old primary may still be writing. Call [Voter.Ask] again after this long, or as
+	// soon as that primary reports that it has stopped.
 	Wait time.Duration
 }
 
-// Ask decides whether the voter may support a candidate that wants to become primary in the given epoch.
-// Despite its name, the last argument is also an epoch: that of the previous primary, or zero if there was
-// none.
+// Ask decides whether the voter may support a candidate that wants to become primary in the given epoch. The
+// last argument is the previous primary's epoch, or zero if there was none.
 //
-// Once the voter accepts the candidate, it refuses lease renewals for lower epochs. The caller must store the
-// candidate's epoch on disk before it responds, so that the refusal survives a restart.
+// Once the voter supports the candidate, it refuses lease renewals for lower epochs. To make that survive a
+// restart, the caller must save the candidate's epoch to disk before responding.
 func (v *Voter) Ask(now time.Duration, epoch, term uint64) Decision {
 	if epoch < v.promised {
 		return Decision{Refuse: true}

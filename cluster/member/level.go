@@ -17,9 +17,9 @@ func (m *Member) Timing() Timing {
 	return m.config.Timing.At(lease.Level(m.adopted.Load()))
 }
 
-// AdoptLease makes this node match its timeouts to the lease duration that a primary has requested. This is a
-// fallback for nodes with automatic timing. It has an effect only while the replicated state does not specify
-// the cluster's timing, for example in a cluster with older binaries.
+// AdoptLease makes a node that runs with --timing auto match its timeouts to the lease duration that the
+// primary requests. It has an effect only while no timing is recorded in Raft, as in a cluster with older
+// binaries.
 func (m *Member) AdoptLease(length time.Duration) {
 	if level := int32(lease.LevelOf(length)); m.adopted.Swap(level) != level {
 		m.changed.Notify()

@@ -53,8 +53,8 @@ type Member struct {
 	removed   chan struct{}                // closed once this node cannot continue as a member
 	joinedBy  atomic.Pointer[[]string]     // the peers that this process joined through
 	gossiping atomic.Pointer[gossipRunner] // set once, when the cluster's ID is known
-	// adopted is a lease.Level, a preset of timeouts, inferred from the lease duration that the primary
-	// requests. It is the fallback for when the replicated state does not specify the cluster's timing.
+	// The adopted field is the lease.Level last set by [Member.AdoptLease]. It applies only while no timing is
+	// recorded in Raft.
 	adopted atomic.Int32
 	// rejoined tracks the nodes that have come back after "lsnode recover" rebuilt the cluster without them.
 	rejoined rejoined
@@ -70,8 +70,8 @@ type Member struct {
 	stop      context.CancelFunc // stops the RPC server
 
 	mu sync.Mutex
-	// confirmed is how far the cluster's replicated state is known to have advanced. This node's copy counts as
-	// up to date once it has advanced as far. The field is nil until Confirm is called. Guarded by mu.
+	// The confirmed field holds the epochs that this node's replicated state must reach to count as up to date.
+	// It is nil until Confirm is called. Guarded by mu.
 	confirmed  *Progress
 	removalErr error // set when removed is closed; guarded by mu
 }
@@ -223,9 +223,8 @@ func (m *Member) Removal() error {
 	return m.removalErr
 }
 
-// Silence returns how long the other hosts must be unresponsive before this node turns to the archive for a
-// quorum. In a two-host cluster, the archive can stand in as a third Raft voter by storing its votes in the
-// object store.
+// The Silence method returns how long a node in a two-host cluster waits for an unresponsive peer before it
+// falls back on the archive as a tiebreaker.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.
