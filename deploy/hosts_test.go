@@ -174,9 +174,11 @@ func TestHosts(t *testing.T) {
 	}
 }
 
-// hosts.sh accepts SSH aliases, private addresses, flags with separate values and a .env file from Windows. A
-// later run keeps the hosts' addresses. A newly added host gets the settings of an existing member, but not its
-// priority.
+// hosts.sh accepts its input in many forms, such as SSH aliases, "--flag value" and a .env file with Windows
+// line endings.
+//
+// A second run then adds a host. The existing hosts must keep their addresses, and the new host must inherit
+// their settings except for --priority.
 func TestHostsInput(t *testing.T) {
 	h := newHosts(t)
 	h.writeFile("app.env", "\ufeff# keys\r\nexport API_KEY='hunter2 $x' # test\r\n", 0o600)
@@ -261,8 +263,8 @@ func TestPurge(t *testing.T) {
 	for _, tt := range []struct {
 		action string
 		left   int
-		// Two files remain after the purge script: the administrator's override.conf, and lsnode.yml, which dpkg
-		// itself would remove.
+		// A purge leaves two files here. One is the administrator's override.conf. The other is lsnode.yml,
+		// because removing it is dpkg's job and this test runs only the package's script.
 	}{{"upgrade", 6}, {"remove", 6}, {"0", 6}, {"purge", 2}} {
 		runTool(t, ".", read(t, "package/postremove.sh"), "env", "HOSTS="+h.dir, "testdata/ssh", names[0], "sh -s "+tt.action)
 		config, _ := filepath.Glob(filepath.Join(h.dir, etc, "lsnode/*"))
@@ -293,9 +295,10 @@ func (h *hosts) verifyUnit(files map[string]string) {
 	}
 }
 
-// If one of its SSH calls fails, running hosts.sh again gives the same result as an uninterrupted run. The call
-// may fail before or after it takes effect. The test tries three random failures, or all of them with
-// LSNODE_LONG=1.
+// hosts.sh can be rerun after a failed SSH call, and then gives the same result as an uninterrupted run. A call
+// may fail before or after it takes effect.
+//
+// The test tries three random points of failure, or every point with LSNODE_LONG=1.
 func TestHostsInterrupted(t *testing.T) {
 	h := newHosts(t)
 	h.mustRun(h.argv...)

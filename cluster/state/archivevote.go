@@ -6,8 +6,8 @@ import "fmt"
 // the related Raft commands, so the leader enables it only once all members support it.
 type ArchiveVote struct {
 	Wanted bool `json:"wanted,omitempty"`
-	// ID is the Raft server ID under which the archive votes. Key encrypts the voting state that is stored in
-	// the archive. Both are empty until [MakeVoter] sets them, and after the voter is removed.
+	// ID is the Raft server ID of the third voter, which the hosts simulate with an object in the archive. Key
+	// encrypts that object's content. Both are empty while there is no such voter.
 	ID  string `json:"id,omitempty"`
 	Key []byte `json:"key,omitempty"`
 }

@@ -17,12 +17,11 @@ import (
 // returns [ErrVersion] for it and the node stops.
 const CommandVersion = 1
 
-// Limits on the history of primaries, so that it fits in one network message. MaxHistory limits the number of
-// terms (one per primary). Each term stores a start position per database, and MaxStarts limits the total of
-// those.
+// These limits keep the history of primaries small enough for one network message. MaxHistory limits the number
+// of primaries listed. MaxStarts limits the total number of database positions stored for them.
 //
-// Terms beyond the limits are dropped, oldest first, unless they hold the newest start position of some
-// database. A replica whose log ends before the retained history is repaired by comparing pages.
+// The oldest entries are dropped first, but each database keeps its newest entry. A replica that is older than
+// the retained history is repaired by comparing pages.
 const (
 	MaxHistory = 512
 	MaxStarts  = 20_000
@@ -41,8 +40,10 @@ var (
 	ErrOffLine      = errors.New("start position is not on the cluster's timeline")
 )
 
-// Command is one Raft log entry. Exactly one of its pointers should be set. An older leader that re-encodes a
-// newer node's proposal can produce a command with none set; [Apply] rejects it with [ErrInvalid].
+// Command is one Raft log entry. Exactly one of its pointers should be set.
+//
+// A leader that runs an older version drops unknown fields, which can leave a command empty. [Apply] rejects
+// such a command with [ErrInvalid].
 type Command struct {
 	Version        int             `json:"v"`
 	Init           *Init           `json:"init,omitempty"`
@@ -85,16 +86,16 @@ type RemoveNode struct {
 	ID string `json:"id"`
 }
 
-// AddDatabase is the command that registers a database. Its effect depends on which optional fields are set:
-//   - With neither Epoch nor File, it only registers the database.
-//   - With Epoch, which must be the current primary's, it also records that the database starts out empty in
-//     that epoch. An existing start position for the epoch is kept.
-//   - With File but no Epoch, it records the file name without registering the database.
+// AddDatabase is the command that registers a database or records its file name.
+//   - If File is set and Epoch is not, the command only records the file name. In all other cases it registers
+//     the database.
+//   - If Epoch is set, it must be the current primary's. The database is then recorded as starting out empty,
+//     unless that primary has already recorded where it starts.
 type AddDatabase struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch,omitempty"`
-	// File is the database's file name on every node. Older binaries ignore this field. They treat an
-	// [AddDatabase] that should only set the file name as a normal registration.
+	// File is the database's file name on every node. Older binaries ignore this field, so they register the
+	// database even if the command was meant only to record its file name.
 	File string `json:"file,omitempty"`
 }
 
@@ -110,19 +111,18 @@ type Candidacy struct {
 	Floor uint64 `json:"floor,omitempty"`
 }
 
-// Promote is the command that turns the current candidate into the primary. Start holds each database's
-// position at the time the new primary takes over. Earlier primaries' commits beyond that position are
-// discarded.
+// Promote is the command that turns the current candidate into the primary. The Start field gives the position
+// at which it takes over each database. Any later commits by previous primaries are discarded.
 //
-// A zero position is ignored if the database already has a history. This keeps a node with an empty replica
-// from discarding everyone else's data.
+// As an exception, a zero position discards nothing. A node with an empty replica thus cannot wipe out everyone
+// else's data.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`
 	Start map[string]Position `json:"start,omitempty"`
 	At    time.Time           `json:"at"`
-	// Record describes the failover. The epoch and the node names may be omitted, because they are filled in
-	// when the command is applied.
+	// The Record field holds details for the failover history. Its epoch and node names may be omitted, because
+	// [Apply] fills them in.
 	Record *Failover `json:"record,omitempty"`
 }
 
@@ -337,12 +337,12 @@ func (s *State) addDatabase(c AddDatabase) error {
 	return nil
 }
 
-// startDatabase records that a database starts out empty under the current primary, which discards any earlier
-// commits to it. It does nothing if this primary already has a start position for the database. It returns
-// ErrStaleEpoch if the given epoch is not the current primary's.
+// startDatabase records that a database starts out empty under the current primary, which discards all earlier
+// commits. It does nothing if this primary has already recorded where the database starts. An epoch other than
+// the primary's gets ErrStaleEpoch.
 //
-// An election may be in progress, and its candidate may be relying on the discarded commits. That is safe,
-// because the promotion checks the candidate's positions again.
+// This is safe even during an election. If the candidate planned to build on the discarded commits, its
+// [Promote] command is rejected.
 func (s *State) startDatabase(db string, epoch uint64) error {
 	last := len(s.History) - 1
 	if last < 0 || s.History[last].Epoch != epoch {
@@ -395,9 +395,8 @@ func (s *State) promote(c Promote) error {
 		case !line.OnLine(db, p) || uint64(p.Epoch) >= c.Epoch:
 			return fmt.Errorf("promote node %s in epoch %d: database %s at %s: %w", c.Node, c.Epoch, db, p, ErrOffLine)
 		case p.IsZero() && len(line.Segments(db)) > 0:
-			// The database has earlier commits, but the new primary has none of them. A start position of zero
-			// would discard those commits permanently. Leave the database out of the new term, so that a node
-			// that still has them can bring them back.
+			// The new primary has none of this database's earlier commits. Recording position zero would
+			// discard them permanently. Record nothing, so that another node can still bring them back.
 		default:
 			start[db] = p
 		}
@@ -410,11 +409,10 @@ func (s *State) promote(c Promote) error {
 	return nil
 }
 
-// trimHistory drops the oldest terms so that the history stays within the size limits MaxHistory and MaxStarts.
-// It always keeps the most recent term that mentions each database, even if that exceeds the limits.
+// trimHistory drops the oldest entries from the history of primaries once it exceeds MaxHistory or MaxStarts.
+// For each database, it always keeps the newest entry that has a position for that database.
 func trimHistory(history []Term) []Term {
-	// Count how many of the newest terms fit in the history. There is one limit on the number of terms, and
-	// another on the total number of entries in their Start maps.
+	// Count how many of the newest history entries fit within the size limits.
 	keep, starts := 0, 0
 	for keep < min(len(history), MaxHistory) {
 		starts += len(history[len(history)-1-keep].Start)
@@ -427,16 +425,14 @@ func trimHistory(history []Term) []Term {
 	if excess == 0 {
 		return history
 	}
-	// Each database needs at least one term in the history. Note which databases are already covered by the
-	// terms that fit.
+	// Note which databases appear in the newest entries, which are kept in any case.
 	newest := map[string]bool{}
 	for _, r := range history[excess:] {
 		for db := range r.Start {
 			newest[db] = true
 		}
 	}
-	// Go through the remaining terms from newest to oldest. Keep a term, despite the size limits, if it is the
-	// latest one to mention some database.
+	// Keep an older entry, despite the size limits, if no newer entry has a position for one of its databases.
 	var kept []Term
 	for i := excess - 1; i >= 0; i-- {
 		needed := false

@@ -136,8 +136,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Promoting a node that lacks a database does not invalidate the commits that other nodes hold for that
-// database. Those commits become invalid only when the new primary creates an empty database of the same name.
+// Promoting a node that lacks a database does not discard the commits that other nodes hold for it. They are
+// discarded only if the new primary explicitly starts the database from scratch.
 func TestEmptyEndsNoLine(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}), candidacy("n2"), promote(2, "n2", Position{}))
 	if _, ok := s.Line().Start("app", 2); ok || !s.Line().OnLine("app", pos(1, 9)) {

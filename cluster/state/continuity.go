@@ -3,19 +3,18 @@ package state
 import "time"
 
 const (
-	// maxInterruption is the longest outage after which a cluster still counts as having been alive. If it had
-	// no primary for longer, an operator was justified in replacing it with "lsnode recover".
+	// maxInterruption is the longest time that a cluster can be without a primary and still count as working. A
+	// working cluster ignores "lsnode recover" on another host as a mistake.
 	maxInterruption = time.Minute
 	// ClocksDiffer is the clock skew that is tolerated when times from two hosts are compared.
 	ClocksDiffer = 2 * time.Second
 )
 
-// LivedThrough reports whether the cluster is known to have had a primary continuously between two times.
-// Failovers of up to maxInterruption each do not count as gaps. The end time is this node's last contact with
-// the current primary, or zero if it has had none since starting.
+// LivedThrough reports whether the cluster is known to have had a primary ever since the given time. Failovers
+// that took at most maxInterruption do not count as interruptions.
 //
-// The start time may come from another host's clock, so it is moved forward by [ClocksDiffer]. The result is
-// false if that leaves an empty period, or if the failover records do not go back far enough.
+// The check extends only up to lastContact, when this node last heard from the primary. To allow for clock
+// skew, lastContact must be more than [ClocksDiffer] after the given time, or the result is false.
 func (s *State) LivedThrough(at, lastContact time.Time) bool {
 	if s.Primary.Since.IsZero() {
 		return false
@@ -40,12 +39,11 @@ func (s *State) LivedThrough(at, lastContact time.Time) bool {
 			return false
 		}
 		if !end.After(at) {
-			// The period being checked starts during this failover, which was short enough not to count as a
-			// gap.
+			// The time in question falls within this failover, which was too short to count as an outage.
 			return true
 		}
 		if i == 0 {
-			// The failover records end here, so there is no proof that the cluster had a primary any earlier.
+			// This is the oldest failover on record, so nothing is known about the time before it.
 			return false
 		}
 		began, until = s.Failovers[i-1].Promoted, end

@@ -17,17 +17,17 @@ type Recovery struct {
 // there was none.
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
-// DroppedBy reports whether this member should consider its cluster replaced, given that "lsnode recover" was
-// run on another node. The argument r describes that recovery. lastContact is this member's last contact with
-// the primary, or zero if it has had none since starting.
+// DroppedBy reports whether this member must accept that "lsnode recover", run on another node, has removed it
+// from the cluster. lastContact is when this member last heard from its primary, or zero if it has not since
+// starting.
 //
-// The recovery normally wins. It is ignored in three cases:
-//   - This cluster has already been through the same recovery or a later one.
-//   - The recovery was unnecessary: this cluster has had a primary ever since, and this member heard from it
+// The result is true except in these cases:
+//   - This member's state already includes that recovery or a later one.
+//   - The recovery was unnecessary: this cluster has kept working, and this member has heard from its primary
 //     within maxInterruption.
 //   - The recovery and the last contact are both only seconds old, so clock skew hides which came first.
 //
-// The last two cases apply only if the time of the recovery is known.
+// The last two exceptions apply only if the time of the recovery is known.
 func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 	switch {
 	case r.Epoch <= s.Recovered:
@@ -45,9 +45,10 @@ func (s *State) DroppedBy(r Recovery, lastContact, now time.Time) bool {
 // the next multiple of a million. The arguments are the voter's epoch and the candidate's.
 func FromRecovery(promised, own uint64) bool { return promised >= nextStep(own) }
 
-// HasJoined reports whether all the named nodes have joined this cluster at or after the given time. A name
-// does not count if "lsnode recover" removed a node with that name. The current member could then be a
-// namesake, while the removed node still runs elsewhere.
+// HasJoined reports whether all the named nodes have joined this cluster at or after the given time.
+//
+// It returns false if any of them was removed by "lsnode recover" and has not returned, even if a different
+// member now uses the same name.
 func (s *State) HasJoined(names []string, since time.Time) bool {
 	for _, n := range s.Dropped {
 		if slices.Contains(names, n.Name) {

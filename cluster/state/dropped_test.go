@@ -35,9 +35,8 @@ func TestDroppedBy(t *testing.T) {
 	}
 }
 
-// HasJoined checks that named nodes have joined the cluster since a cutoff time. A member that joined earlier
-// does not count. Neither does a member with the same name as a node that "lsnode recover" removed, because two
-// nodes of that name may be running.
+// HasJoined is true only if all the named nodes became members at or after a cutoff time. A member that merely
+// reuses the name of a removed node does not count.
 func TestHasJoined(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	s := New()

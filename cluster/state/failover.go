@@ -55,7 +55,8 @@ type Failover struct {
 	Candidacy time.Time `json:"candidacy,omitzero"`
 	// Answered is when the new primary finished collecting the voters' database positions.
 	Answered time.Time `json:"answered,omitzero"`
-	// Advanced is when the new primary had caught up with the database positions that the voters reported.
+	// The Advanced field is the time at which the new primary finished catching up with the other voters'
+	// commits.
 	Advanced time.Time `json:"advanced,omitzero"`
 	Promoted time.Time `json:"promoted,omitzero"`
 	// Opened is when the new primary's databases became writable.
@@ -93,8 +94,8 @@ type Quarantined struct {
 	Found   time.Time `json:"found"`
 }
 
-// Opened is the command that adds two times to a failover record: when the new primary became writable, and
-// when it first committed. Zero times leave the recorded values unchanged.
+// The Opened command adds timestamps to a failover record: when the new primary became writable, and when it
+// first committed. An unset timestamp leaves the recorded one unchanged.
 type Opened struct {
 	Epoch    uint64    `json:"epoch"`
 	Opened   time.Time `json:"opened,omitzero"`

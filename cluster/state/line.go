@@ -12,9 +12,11 @@ import (
 type Term struct {
 	Epoch uint64 `json:"epoch"`
 	Node  string `json:"node"` // ID of the primary
-	// Start holds each database's position at the time this term's primary took over, so each position belongs
-	// to an earlier epoch. Older commits beyond that position are discarded. The zero position means that the
-	// database starts out empty. If a database has no entry, this term discards none of its commits.
+	// Start maps each database to the last commit that this primary inherited from earlier epochs. Anything
+	// that previous primaries wrote after that commit is discarded.
+	//
+	// The zero position means that the database starts out empty. If a database has no entry, this term
+	// discards none of its commits.
 	Start map[string]Position `json:"start,omitempty"`
 }
 
@@ -44,8 +46,8 @@ func (l Line) Newest() uint64 {
 	return l.Terms[len(l.Terms)-1].Epoch
 }
 
-// Start returns the position from which the primary of the given epoch continued a database, and whether such a
-// position is recorded.
+// Start returns the position that a database had when the primary of the given epoch took over. It returns
+// false if no such position is recorded.
 func (l Line) Start(db string, epoch uint64) (Position, bool) {
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		if r := l.Terms[i]; r.Epoch == epoch {
@@ -73,9 +75,8 @@ func (l Line) BranchPoint(db string, epoch walstream.Epoch) (Position, bool) {
 // recorded about the database, and callers then accept any position as valid.
 func (l Line) Segments(db string) []Segment {
 	var out []Segment
-	// Trace the database back through its primaries, newest first. Each primary started where its predecessor's
-	// surviving commits end, so each start position becomes the end of the next older segment. The newest
-	// segment is open-ended.
+	// Walk back through the primaries, newest first. The position at which each one took over marks the end of
+	// its predecessor's surviving commits. The newest primary's range has no end yet.
 	end := Segment{To: math.MaxUint64}
 	for i := len(l.Terms) - 1; i >= 0; i-- {
 		r := l.Terms[i]
@@ -85,8 +86,8 @@ func (l Line) Segments(db string) []Segment {
 			continue
 		}
 		if len(out) > 0 && epoch < end.Epoch {
-			// The next older segment belongs to an epoch that has no entry for this database, perhaps because
-			// old history was trimmed. The database cannot be traced back further.
+			// The history does not say where the preceding primary took over this database, perhaps because old
+			// entries were trimmed. Stop tracing back here.
 			break
 		}
 		out = append(out, Segment{Epoch: epoch, From: start, To: end.To, End: end.End})
@@ -115,12 +116,10 @@ func (s Segment) contains(p Position) bool {
 	return true
 }
 
-// effectiveSegments returns the ranges of a database's commits that count as valid. It extends a non-empty
-// result of [Line.Segments] to cover all commits of the newest primary.
+// effectiveSegments is like [Line.Segments], but assumes that all commits of the newest primary survive.
 //
-// That matters when a primary creates a database after its promotion. The primary records the database through
-// Raft and then starts writing. Its commits can reach this node before the Raft entry does. They are still
-// valid, because Raft accepts such an entry only from the newest primary.
+// A primary announces a new database through Raft, and then starts writing. Those commits can reach this node
+// before the announcement does, and must not be mistaken for discarded ones.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {
@@ -129,9 +128,8 @@ func (l Line) effectiveSegments(db string) []Segment {
 	return segments
 }
 
-// OnLine reports whether position p is on the database's timeline, meaning that no failover has discarded it.
-// Each position in a log builds on the previous one, so the result also vouches for the commits that led to p.
-// The zero position is always on the timeline.
+// OnLine reports whether the commit at position p, and thus everything that led up to it, has survived all
+// failovers. It is always true for the zero position.
 func (l Line) OnLine(db string, p Position) bool {
 	segments := l.effectiveSegments(db)
 	if p.IsZero() || len(segments) == 0 {
@@ -159,10 +157,9 @@ func (l Line) Cut(db string, last Position, at Lookup) Position {
 	}
 	p, ok := last, !last.IsZero()
 	for _, s := range segments {
-		// Each segment holds the surviving commits of one epoch. Look for the log's newest position within this
-		// segment. If the log extends beyond the segment, step back to the segment's end. If the checksum
-		// differs there, step back one more transaction. If that still gives no match, try the next older
-		// segment.
+		// Each segment is one epoch's range of surviving commits. Find the log's newest commit in this range,
+		// or else move on to the next older range. A commit with the right TXID but the wrong checksum does not
+		// count.
 		if ok && p.Compare(Position{Epoch: s.Epoch, TXID: s.To}) > 0 {
 			p, ok = at(s.Epoch, s.To)
 		}

@@ -50,15 +50,15 @@ func TestSegments(t *testing.T) {
 	if got := history().Segments("unknown"); got != nil {
 		t.Errorf("of an unknown database: %v", got)
 	}
-	// Trimming the two oldest epochs from the history must not change the result. The entry for epoch 4
-	// remains, and it records that its primary took over from epoch 1 at TXID 10.
+	// Segments must return the same ranges after the two oldest history entries are trimmed. The next entry
+	// still records where the oldest range ends.
 	trimmed := Line{Terms: history().Terms[2:]}
 	want = append(want[:2:2], Segment{Epoch: 1, To: 10, End: pos(1, 10)})
 	if got := trimmed.Segments("app"); !reflect.DeepEqual(got, want) {
 		t.Errorf("trimmed: got  %v\nwant %v", got, want)
 	}
-	// The primary of epoch 8 replaces the database with an empty one, so no commits from earlier epochs
-	// survive.
+	// Add an epoch that starts at the zero position, which means an empty database. No commits from earlier
+	// epochs survive.
 	again := Line{Terms: append(history().Terms, term(8, Position{}))}
 	want = []Segment{{Epoch: 8, To: math.MaxUint64}}
 	if got := again.Segments("app"); !reflect.DeepEqual(got, want) {
@@ -135,14 +135,14 @@ func TestCut(t *testing.T) {
 	}
 }
 
-// A primary records in the cluster's history the position at which it takes over a database. If the newest
-// primary has no such record yet, its commits are valid anyway. If an older primary has none, its commits are
-// invalid.
+// A primary's commits can reach a node before the Raft entry that records where the primary started. The node
+// must keep such commits if they come from the newest primary. If an older primary has no such entry, its
+// commits count as discarded.
 func TestNotBegunYet(t *testing.T) {
 	line := Line{Terms: append(history().Terms, Term{Epoch: 8, Node: "n3"})}
 	for _, log := range [][]Position{
 		{pos(8, 1), pos(8, 2)},    // a log whose first commit is from epoch 8
-		{pos(4, 25), pos(7, 200)}, // a log with no commits from epoch 8 yet
+		{pos(4, 25), pos(7, 200)}, // a log that ends before the newest epoch
 	} {
 		last := log[len(log)-1]
 		if got := line.Cut("app", last, logOf(log...)); got != last || !line.OnLine("app", last) {
@@ -157,8 +157,8 @@ func TestNotBegunYet(t *testing.T) {
 	}
 }
 
-// Cut decides where to truncate a log after a failover. It must neither remove a valid commit nor leave an
-// invalid one at the end of the log. The test tries many logs of three commits each.
+// Cut truncates a log after a failover. It must keep every commit that survived, and must not leave a discarded
+// commit at the end. The test tries many logs of three commits each.
 func TestCutIsOnLine(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

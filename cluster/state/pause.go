@@ -7,8 +7,8 @@ import "time"
 type Pause struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"` // name of the node on which the pause was requested
-	// Heir is the ID of a switchover's target, which may become primary despite the pause. The next promotion
-	// clears it.
+	// Heir is the ID of a switchover's target, which may become primary even while automatic failover is
+	// paused. The next promotion clears it.
 	Heir string `json:"heir,omitempty"`
 }
 
@@ -25,8 +25,8 @@ func (s *State) MayBePrimary(node string) bool {
 	if p == nil || node == p.Heir || node == s.Primary.Node {
 		return true
 	}
-	// While failover is paused, the role is normally reserved for the last primary. If there was none, or that
-	// node has left the cluster, any node may take the role.
+	// While failover is paused, other nodes may become primary only if the previous primary is no longer a
+	// member, or never existed.
 	_, isMember := s.Nodes[s.Primary.Node]
 	return !isMember
 }
@@ -40,8 +40,8 @@ func (s *State) setPause(c SetPause) error {
 	return nil
 }
 
-// clearSwitchoverTarget ends the exception that lets a switchover's target become primary while failover is
-// paused. It runs after every promotion, even that of another node.
+// clearSwitchoverTarget revokes the permission of a switchover's target to become primary while failover is
+// paused. The permission lasts only until the next promotion, whichever node wins.
 func (s *State) clearSwitchoverTarget() {
 	if s.Paused != nil && s.Paused.Heir != "" {
 		paused := *s.Paused

@@ -6,23 +6,20 @@ import (
 	"maps"
 )
 
-// An epoch must never be reused, but unreachable nodes may have used epochs that are unknown here. When a
-// cluster continues without such nodes, its epoch therefore jumps to the next multiple of epochStep, plus an
-// offset.
+// A cluster that continues without unreachable nodes must not reuse any epoch that they may have used. It
+// therefore skips ahead to the next multiple of epochStep.
 //
-// The offset is one of epochSlots values, spaced epochSlotSize apart. Two nodes that jump independently are
-// thus likely to get different epochs. Offsets stay below epochStep/2, which leaves room for later elections
-// before the next multiple.
+// It also adds an offset, so that two nodes that skip independently are unlikely to collide. A hash of the node
+// ID selects one of epochSlots offsets, spaced epochSlotSize apart. Offsets stay below epochStep/2, to leave
+// room for later elections.
 const (
 	epochStep     = 1_000_000
 	epochSlotSize = 100
 	epochSlots    = epochStep / 2 / epochSlotSize
 )
 
-// Beyond returns an epoch that skips ahead of the highest known one, to the next multiple of epochStep or
-// further. Unreachable nodes may have used higher epochs than the known one, and an epoch must never be reused.
-// The result includes an offset hashed from the node ID, so two nodes that independently continue from the same
-// epoch are unlikely to collide.
+// The Beyond function picks an epoch far enough ahead that unreachable nodes are unlikely to have used it. The
+// result depends on the node ID, so two nodes that start from the same epoch rarely collide.
 func Beyond(known uint64, node string) uint64 {
 	return nextStep(known) + uint64(crc32.ChecksumIEEE([]byte(node))%epochSlots)*epochSlotSize
 }
@@ -30,9 +27,10 @@ func Beyond(known uint64, node string) uint64 {
 // nextStep returns the smallest multiple of epochStep that is greater than known.
 func nextStep(known uint64) uint64 { return (known/epochStep + 1) * epochStep }
 
-// Began returns the epoch of the oldest primary in the retained history, or zero if the history is empty.
-// Recreating a cluster from its archive starts a new history and so raises this value. "lsnode recover" leaves
-// the value unchanged.
+// The Began method returns the oldest epoch in the retained history of primaries, or zero if there is none.
+//
+// It distinguishes a cluster restored from the archive from the original: the restored one has a higher value.
+// "lsnode recover" does not change the value.
 func (s *State) Began() uint64 {
 	if len(s.History) == 0 {
 		return 0
@@ -40,10 +38,10 @@ func (s *State) Began() uint64 {
 	return s.History[0].Epoch
 }
 
-// Recover returns the state in which the node with the ID self continues alone after the quorum was lost. All
-// other members are dropped. They may have held further elections, so the epoch jumps ahead of both s.Epoch and
-// the floor argument (see [Beyond]). The history is retained, so that diverged commits are detected on nodes
-// that return.
+// Recover returns a state in which the given node is the only member, for use after the quorum is lost.
+//
+// The epoch jumps past both s.Epoch and the given minimum, because the removed members may have held further
+// elections. The list of past primaries is kept, so that diverged commits are detected if those members return.
 func (s *State) Recover(self string, floor uint64) (*State, error) {
 	node, ok := s.Nodes[self]
 	if !ok {

@@ -5,12 +5,13 @@ import (
 	"maps"
 )
 
-// ResumeDatabase is the command that records a database's position at the time the current primary took it
-// over. That position links the primary's commits to those of earlier primaries. A promotion normally records
-// it, but may not, for example if the database was unregistered at the time.
+// ResumeDatabase is the command that records the position at which the current primary took over a database.
+// Without that position, the commits of earlier primaries would later be treated as discarded.
 //
-// Without the link, all earlier commits would later be treated as discarded. Older versions exit on reading
-// this command.
+// The command is needed only if the promotion did not record the position, for example because the database was
+// unregistered then.
+//
+// Older versions of lsnode exit on reading this command.
 type ResumeDatabase struct {
 	Name  string   `json:"name"`
 	Epoch uint64   `json:"epoch"`
@@ -18,8 +19,8 @@ type ResumeDatabase struct {
 }
 
 // Resumable reports whether the primary of the given epoch may take over an existing database at the given
-// position. The position must be a commit from an earlier epoch that has survived all failovers. The primary
-// must not have a start position for the database yet.
+// position. The position must be a surviving commit from an earlier epoch. The result is false if this primary
+// has already taken the database over.
 func (l Line) Resumable(db string, epoch uint64, from Position) bool {
 	_, begun := l.Start(db, epoch)
 	return !begun && !from.IsZero() && uint64(from.Epoch) < epoch && len(l.Segments(db)) > 0 && l.OnLine(db, from)

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// A primary can report where it took over a database after its promotion, with a ResumeDatabase command. The
-// commits up to that position must stay valid. Here the primary of epoch 2 takes over at TXID 5 of epoch 1, so
-// TXIDs 4 and 5 of that epoch survive, but TXID 6 does not.
+// A node that is already primary can still record the position at which it took over a database, with a
+// ResumeDatabase command. The previous primary's commits survive up to that position, and its later ones are
+// discarded.
 func TestResumeKeepsEarlierEpochsOnLine(t *testing.T) {
 	resume := func(epoch uint64, from Position) Command {
 		return Command{ResumeDatabase: &ResumeDatabase{Name: "app", Epoch: epoch, From: from}}

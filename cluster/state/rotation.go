@@ -14,9 +14,10 @@ var ErrRotating = errors.New("the cluster token is being rotated")
 // maxSealedToken limits the size of an encrypted token.
 const maxSealedToken = 1024
 
-// RotationPhase is one of the three steps in which a cluster replaces its token. A phase ends once all members
-// have confirmed it, except those that [LeaveBehind] skips. Some phases also wait for the primary to update the
-// ownership record in the archive; see [Rotation.WaitsForArchive].
+// RotationPhase is one of the three steps in which a cluster replaces its token.
+//
+// A phase ends once every member has confirmed it or has been skipped by an operator. Some phases also wait for
+// an update of the archive; see [Rotation.WaitsForArchive].
 type RotationPhase string
 
 // The phases of a token rotation, in order.
@@ -48,8 +49,8 @@ type Rotation struct {
 	// Sealed is the new token, encrypted with a key derived from the old one.
 	Sealed []byte        `json:"sealed"`
 	Phase  RotationPhase `json:"phase"`
-	// Confirmed lists the IDs of the members that have durably completed the step of the token rotation that
-	// Phase names. Archived is true once the primary has done the same step for the archive.
+	// Confirmed lists the IDs of the members that have durably completed the rotation's current phase. Archived
+	// is true once the primary has updated the archive for this phase.
 	Confirmed []string  `json:"confirmed,omitempty"`
 	Archived  bool      `json:"archived,omitempty"`
 	Left      []string  `json:"left,omitempty"` // IDs of members that the rotation does not wait for
@@ -67,9 +68,11 @@ type BeginRotation struct {
 	By     string    `json:"by,omitempty"`
 }
 
-// ConfirmRotation is the command by which a node reports that it has completed a phase of a token rotation.
-// With Archive set, the primary reports that it has updated the archive for that phase. A confirmation for any
-// phase but the current one is ignored.
+// ConfirmRotation is the command by which a node reports that it has completed a phase of a token rotation. It
+// is ignored unless it names the current phase.
+//
+// The primary sets the Archive field to report that it has updated the archive's ownership key, which is
+// derived from the token.
 type ConfirmRotation struct {
 	To      string        `json:"to"`
 	Phase   RotationPhase `json:"phase"`
@@ -113,9 +116,10 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether the token rotation is waiting for the primary to update the archive. The
-// archive identifies the cluster that owns it by a value derived from the token, so a new token requires a new
-// value. In a cluster without an archive, the primary simply reports the update as done.
+// WaitsForArchive reports whether the token rotation is waiting for the primary to update the archive's
+// ownership key, which is derived from the token.
+//
+// The primary has to confirm this step even if the cluster has no archive.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
 
 func (s *State) beginRotation(c BeginRotation) error {
@@ -152,8 +156,8 @@ func (s *State) confirmRotation(c ConfirmRotation) error {
 	if _, member := s.Nodes[c.Node]; member && !slices.Contains(r.Confirmed, c.Node) {
 		next.Confirmed = append(slices.Clone(r.Confirmed), c.Node)
 		slices.Sort(next.Confirmed)
-		// A token rotation can be told to skip an unreachable node. This node has just responded, so take it
-		// off the list of skipped nodes and wait for it from now on.
+		// The node that sent this confirmation is evidently reachable. If the rotation was skipping it, wait
+		// for it again from now on.
 		next.Left = slices.DeleteFunc(slices.Clone(r.Left), func(id string) bool { return id == c.Node })
 	}
 	s.Tokens = &Tokens{Serial: s.Tokens.Serial, KeyID: s.Tokens.KeyID, Rotation: &next}
@@ -223,15 +227,12 @@ func (s *State) advanceRotation() {
 	s.setTokens(Tokens{KeyID: r.From, Rotation: &next})
 }
 
-// recoverRotation adjusts an unfinished change of the cluster token when "lsnode recover" removes all other
-// members.
+// recoverRotation adjusts an unfinished token rotation when "lsnode recover" removes all other members.
 //
-// If this node has not switched to the new token yet, the change is canceled. A removed node may be one step
-// ahead and use the new token, but at that step it still accepts the old one. If this node has already
-// switched, the change continues.
+// A rotation that is still in its first phase is canceled. That is safe, because the removed nodes cannot have
+// stopped accepting the old token yet. A later rotation phase continues.
 //
-// recoverRotation also raises the version number of the token state by a large step. Otherwise, the removed
-// nodes could ignore this state as outdated when they rejoin.
+// The serial number jumps far ahead, so that returning nodes do not ignore the new token state as outdated.
 func (s *State) recoverRotation() {
 	if s.Tokens == nil {
 		return

@@ -133,11 +133,10 @@ func TestRotationRefuses(t *testing.T) {
 	}
 }
 
-// Recovery from a lost quorum cancels a rotation of the cluster token if this node has not switched to the new
-// token yet. Otherwise the rotation continues.
+// "lsnode recover" cancels a token rotation that is still in its first phase, and lets any other rotation
+// continue.
 //
-// Recovery also raises the version number of the token state by a large step. Without that, a returning node
-// could have a higher number and ignore the recovered state.
+// It also raises Tokens.Serial by a large step, so that returning nodes do not ignore the result as outdated.
 func TestRotationRecovered(t *testing.T) {
 	begun := mustApply(t, cluster(t), beginTo("A", "B"))
 	used := mustApply(t, begun, confirm("B", RotationAccept, "n1", "n2", "n3")...)
@@ -159,9 +158,10 @@ func TestRotationRecovered(t *testing.T) {
 	}
 }
 
-// Commands that rotate the cluster token are safe to apply in random order. The test checks three invariants:
+// Commands that rotate the cluster token are safe to apply in random order. A rotation has several phases, each
+// of which the members must confirm. The test checks three invariants:
 //   - Tokens.Serial increases by exactly one whenever a rotation starts, changes phase or ends.
-//   - A command about one member cannot complete a phase that several members still have to confirm.
+//   - No phase completes while the cluster is still waiting for two or more confirmations.
 //   - Earlier State values are not modified.
 func TestRotationInAnyOrder(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())

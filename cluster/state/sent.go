@@ -8,25 +8,25 @@ import (
 	"strings"
 )
 
-// Limits on cursors. A cursor records the last row change that a consumer has accepted from one database.
-// MaxSent is the maximum number of cursors, and MaxSentPlace is the maximum length of a cursor in bytes.
+// The cluster stores a cursor for each stream of row changes, to remember how far delivery has progressed.
+// MaxSent limits the number of cursors, and MaxSentPlace limits the length of each in bytes.
 const (
 	MaxSent      = 10_000
 	MaxSentPlace = 1024
 )
 
-// ErrManySent means that the state would hold more than MaxSent cursors. There is one cursor per database and
-// sink (a consumer of row changes).
+// ErrManySent means that the cluster would have to track too many streams of row changes. Each pair of a
+// database and a consumer counts as one stream, and the limit is MaxSent.
 var ErrManySent = errors.New("too many change sinks")
 
-// Sent records how far the primary of Epoch has delivered row changes to sinks. Older binaries exit on
-// reading this command, so it is proposed only if all members support it.
+// The Sent command saves the progress of change data capture in the Raft state. Older binaries exit on reading
+// it, so it is proposed only if all members support it.
 type Sent struct {
 	Epoch uint64 `json:"epoch"`
 	// Places maps each [SentKey] to its cursor: the ID of the last change that the sink accepted.
 	Places map[string]string `json:"places"`
-	// Receivers lists the names of all configured consumers of row changes. When the cluster runs out of room
-	// for delivery positions, it forgets the positions of consumers that are not in this list.
+	// Receivers lists the names of all configured consumers of row changes. The saved progress of any other
+	// consumer is deleted if the state would exceed [MaxSent] entries.
 	Receivers []string `json:"receivers"`
 }
 
@@ -67,8 +67,8 @@ func (s *State) recordSent(c Sent) error {
 	return nil
 }
 
-// recordSinks adds names to the list of known consumers of row changes. To keep the list from growing forever,
-// it discards the old names once there are more than MaxSent.
+// recordSinks adds names to the list of known consumers of row changes. If the list has grown beyond MaxSent
+// names, it is cleared first.
 func (s *State) recordSinks(names []string) {
 	known := s.Sinks
 	if len(known) > MaxSent {
@@ -79,11 +79,10 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the cluster has never seen the named consumer of row changes.
+// IsNewSink reports whether the named consumer of row changes is certain to be new to this cluster.
 //
-// A cluster that was recreated from its archive has forgotten its consumers, so it treats none as new. Such a
-// cluster starts with a very high epoch. IsNewSink therefore returns false whenever the oldest epoch in the
-// history is at least epochStep.
+// A cluster restored from the archive cannot know which consumers existed before, so it always returns false.
+// Such a cluster is recognized by its very high first epoch.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false
@@ -96,8 +95,8 @@ func (s *State) IsNewSink(name string) bool {
 	return true
 }
 
-// Knows reports whether the state already records every delivery position in the given [Sent] command. It
-// ignores the positions for databases that are not registered.
+// The Knows method reports whether the state already contains all the change data capture progress in the given
+// command. It ignores databases that are not registered.
 func (s *State) Knows(sent Sent) bool {
 	for key, cursor := range sent.Places {
 		_, db, _ := strings.Cut(key, "/")

@@ -67,9 +67,8 @@ func TestSentIsBounded(t *testing.T) {
 	}
 }
 
-// A consumer of row changes that has run before does not count as new, even after its delivery positions are
-// deleted. A cluster that was recreated from its archive cannot know which consumers ran before, so it treats
-// none as new.
+// By default, a new consumer of row changes skips a database's existing rows. An old consumer must not be
+// mistaken for a new one, even after its saved progress is deleted or the cluster is restored from the archive.
 func TestIsNewSink(t *testing.T) {
 	s := &State{Databases: []string{"app"}, Primary: Primary{Epoch: 1}, History: []Term{{Epoch: 1}}}
 	if err := s.recordSent(*sentIn(1, map[string]string{"crm/app": "a"}, "crm").Sent); err != nil {

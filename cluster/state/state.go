@@ -50,8 +50,8 @@ type State struct {
 	// none.
 	Failovers []Failover `json:"failovers,omitempty"`
 
-	// Recovered is the epoch set by the last recovery from quorum loss, or zero. Dropped holds the members that
-	// recoveries have removed, by ID, until they rejoin.
+	// The Recovered field is the epoch that the last "lsnode recover" set, or zero. The Dropped map holds, by
+	// ID, the nodes that the command has removed and that have not rejoined.
 	Recovered uint64          `json:"recovered,omitempty"`
 	Dropped   map[string]Node `json:"dropped,omitempty"`
 	// RecoveredAt is when the cluster was last recovered from a loss of quorum. Older binaries do not record
@@ -64,8 +64,8 @@ type State struct {
 	// Tokens is the token rotation state. It is nil if no rotation was ever started.
 	Tokens *Tokens `json:"tokens,omitempty"`
 
-	// ArchiveVote configures the archive as the third Raft voter of a two-host cluster. It is nil if that was
-	// never configured.
+	// ArchiveVote holds the settings with which a two-host cluster simulates a third voter, using an object in
+	// the archive. It is nil if that was never configured.
 	ArchiveVote *ArchiveVote `json:"archiveVote,omitempty"`
 
 	// Archive holds the approximate archiving progress of each database, in a format that is opaque to this
@@ -79,13 +79,15 @@ type State struct {
 	// Sent records how far row changes have been delivered to each sink (consumer). It maps a [SentKey] to the
 	// ID of the last change that the sink accepted.
 	Sent map[string]string `json:"sent,omitempty"`
-	// Sinks is the sorted list of the names of sinks (consumers of row changes) that primaries have reported. A
-	// name stays here even after the sink's databases are removed. Older binaries omit this field from their
-	// Raft snapshots; the next [Sent] command adds the configured sinks again.
+	// Sinks is the sorted list of the change data capture consumers that the cluster has seen, so that it can
+	// recognize new ones. A name stays even after the consumer's databases are removed.
+	//
+	// Older binaries omit this list from their Raft snapshots. The primary's next progress report adds the
+	// configured consumers again.
 	Sinks []string `json:"sinks,omitempty"`
 
-	// TimingChanges lists the most recent changes of the timing level, which sets the lease duration, oldest
-	// first. The last one is in force.
+	// TimingChanges is the recent history of changes to the cluster's lease duration, oldest first. The last
+	// entry is in force.
 	TimingChanges []TimingChange `json:"timingChanges,omitempty"`
 }
 
@@ -102,9 +104,8 @@ type Node struct {
 	NoPromote bool `json:"noPromote,omitempty"`
 	// Witness marks a node that votes but stores no databases and is never primary.
 	//
-	// The flag can be wrongly false, because older binaries drop it from their Raft snapshots. The witness sets
-	// it again when it next registers. Commits stay safe in the meantime: a witness never acknowledges data, so
-	// it never counts toward a commit's quorum.
+	// Older binaries omit the flag from their Raft snapshots, so it can be missing until the witness announces
+	// itself again. That cannot lose data, because a witness never acknowledges commits.
 	Witness bool      `json:"witness,omitempty"`
 	Joined  time.Time `json:"joined"`
 }
@@ -194,8 +195,8 @@ func Decode(b []byte) (*State, error) {
 	return s, nil
 }
 
-// clone returns a copy for Apply to modify. The maps and slices cloned below may be changed in place. Their
-// elements and all other referenced data are shared with s and must be replaced instead.
+// clone returns a copy for Apply to modify. It copies some maps and slices, but only one level deep. All other
+// referenced data is shared with the original, and must not be modified.
 func (s *State) clone() *State {
 	c := *s
 	c.Nodes = maps.Clone(s.Nodes)

@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// ErrTaskBusy means that a task cannot start because it is running, has already succeeded, or conflicts with
-// another running task. It is also returned for an attempt number that is not the next one.
+// ErrTaskBusy means that a run-once command, such as a schema migration, cannot start. It is already running,
+// has already succeeded, or conflicts with another running command. An outdated request to retry gets the same
+// error.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
-// Limits on the records of run-once tasks, such as schema migrations, that keep the cluster state small. Each
-// record counts as 1 toward MaxTasks, plus 1 for each database that it lists. Beyond MaxTasks, the oldest
-// records are dropped, except those of running tasks.
+// These limits keep the history of run-once tasks, such as schema migrations, small. A task counts as 1 toward
+// MaxTasks, plus 1 for each database that it lists. Beyond MaxTasks, the oldest tasks are forgotten unless they
+// are still running.
 const (
 	MaxTasks         = 4096
 	MaxTaskDatabases = 64
@@ -43,26 +44,28 @@ type Task struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// Before maps each of the task's databases to its bookmark (its position, as text) when the task started,
-	// or to "" if it did not exist yet. After holds the bookmarks at the end of a successful task. Each map is
-	// empty if there were more than MaxTaskDatabases databases at that time.
+	// The Before and After maps hold each database's bookmark from the start and the successful end of this
+	// run-once command. A database that did not exist yet maps to "". A map is left empty if it would exceed
+	// MaxTaskDatabases entries.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents is a single checksum over the task's databases when the task started. It is set only if there
-	// are more than MaxTaskDatabases databases, too many to store a position for each.
+	// Contents is one checksum over all databases at the start of this run-once command, used to detect whether
+	// they have changed since. It replaces the Before map if there are more than MaxTaskDatabases databases.
 	Contents string `json:"contents,omitempty"`
 }
 
-// BeginTask is the command that starts an attempt at a run-once task. It is rejected unless the task names the
-// current primary and its epoch. Older binaries exit on reading this command, so it is not proposed if a
-// reachable member is too old.
+// BeginTask is the Raft command that starts an attempt at a run-once task, such as a schema migration.
+// Task.Node and Task.Epoch must match the current primary.
+//
+// Older binaries exit on reading this command, so it is not proposed if a reachable member is too old.
 type BeginTask struct {
 	Task Task `json:"task"`
 }
 
-// EndTask is the Raft command that records how an attempt at a run-once task ended. Only the first outcome of
-// an attempt counts. A report of success is rejected if the primary's epoch has changed since the attempt
-// started.
+// EndTask is the Raft command that records the outcome of a run-once task, such as a schema migration. Only the
+// first outcome of each attempt counts.
+//
+// A report of success is rejected after a failover, which may have discarded the task's commits.
 type EndTask struct {
 	ID      string            `json:"id"`
 	Attempt uint64            `json:"attempt"`

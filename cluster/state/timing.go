@@ -16,8 +16,7 @@ type TimingCause string
 
 // The causes of a timing change.
 const (
-	// TimingStall means that a primary lost its role during a delayed lease renewal, although it had not
-	// crashed.
+	// TimingStall means that a running primary lost its role because its lease renewals took too long.
 	TimingStall TimingCause = "stall"
 	TimingSlow  TimingCause = "slow"  // lease renewals repeatedly took more than half the lease
 	TimingQuiet TimingCause = "quiet" // no lease renewal was slow for a long time
@@ -26,9 +25,10 @@ const (
 	TimingSetting TimingCause = "setting"
 )
 
-// TimingChange is a Raft command that changes the timing level, which sets the lease duration. Changes are
-// numbered consecutively, and one with any other number is rejected. A node that has missed the latest change
-// thus cannot overwrite it. Older binaries exit on reading this command.
+// TimingChange is a Raft command that changes the cluster's lease duration. Older binaries exit on reading it.
+//
+// Its sequence number must be one higher than that of the previous change. A node that has missed a change thus
+// cannot overwrite it.
 type TimingChange struct {
 	Seq   uint64      `json:"seq"` // sequence number of this timing change, starting at 1
 	Level lease.Level `json:"level"`

@@ -2,13 +2,12 @@ package state
 
 import "slices"
 
-// Caught returns how many voters must have every acknowledged commit before a new set of voters may take
-// effect. With that many, every quorum includes a node that has those commits. The count of voters includes the
-// witnesses, which vote but store no data.
+// The Caught function returns how many voters must have all acknowledged commits before a new set of voters may
+// take effect. With that many, every quorum includes an up-to-date node. The first argument counts all voters,
+// including witnesses.
 //
-// Do not use the result to decide when a commit is safe. A commit must be on a majority of all voters, and
-// witnesses cannot help with that. A smaller group could consist of newly added voters only. The previous
-// voters could then elect a primary that lacks the commit.
+// The result can be less than a majority, so do not use it to acknowledge commits. A commit must be on a
+// majority of all voters to survive later changes of voters.
 func Caught(voters, witnesses int) int {
 	if witnesses == 0 {
 		return voters/2 + 1

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// Before a new set of voters takes effect, enough of them must have all commits that every majority includes
-// such a voter. The test checks that the function Caught demands enough, for up to seven voters. If some voters
-// are witnesses, which store no data, it also checks that fewer would not do.
+// Caught returns how many voters must be up to date so that every majority includes at least one of them. The
+// test verifies this by brute force for up to seven voters. With witnesses, it also checks that the number is
+// minimal.
 func TestCaughtMeetsEveryMajority(t *testing.T) {
 	for voters := 1; voters <= 7; voters++ {
 		for witnesses := 0; witnesses < voters; witnesses++ {

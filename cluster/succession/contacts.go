@@ -33,11 +33,11 @@ type receivedTermEnd struct {
 type Contacts struct {
 	mu    sync.Mutex
 	heard map[string]time.Time // time of the last contact, by node ID; guarded by mu
-	// termEnds holds, by node ID, the notice about the end of that node's latest term as primary. Guarded by
+	// termEnds holds the latest "writes have stopped" message from each former primary, by node ID. Guarded by
 	// mu.
 	termEnds map[string]receivedTermEnd
-	// followed is the epoch of the newest primary whose lease this node has renewed. A node acquires its lease
-	// while it is still a candidate, but only renewals after it became primary count here. Guarded by mu.
+	// The followed field is the epoch of the newest primary to which this node has granted a lease renewal.
+	// Grants to a mere candidate do not count. Guarded by mu.
 	followed uint64
 }
 
@@ -57,7 +57,7 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Both the node and its watchdog process (the guard) may report the end of the same term. Keep the first
+	// A former primary and its watchdog process may both report the end of the same epoch. Keep the first
 	// report.
 	if w := c.termEnds[node]; w.epoch < epoch {
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
@@ -72,10 +72,10 @@ func (c *Contacts) Chosen(was state.Primary, node string) bool {
 	return was.Node != "" && termEnd.epoch == was.Epoch && termEnd.Heir == node
 }
 
-// Before starts a failover record with what this node knows about the end of the previous primary's term.
+// The Before method returns a partial failover record, which describes how the previous primary's term ended.
 //
-// The second result is the time at which that primary stopped accepting writes, or zero if unknown. Unlike the
-// times in the record, it has a monotonic clock reading.
+// It also returns when that primary stopped accepting writes, or zero if unknown. Unlike the times in the
+// record, this one has a monotonic clock reading.
 func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, stopped time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -85,15 +85,15 @@ func (c *Contacts) Before(was state.Primary, self string) (f state.Failover, sto
 		f.Cause = state.CauseStart
 		return f, stopped
 	case was.Node == self:
-		// The previous primary is this node itself. Use the end of its term as the time at which the primary
-		// was last heard from. That time is zero if the process has restarted since.
+		// This node was the previous primary, so the "last contact" is the moment at which it stepped down. A
+		// restart loses that time, leaving it zero.
 		f.Cause, f.Contact = state.CauseRestart, state.Wall(heard)
 		return f, stopped
 	case termEnd.epoch == was.Epoch:
 		f.Cause, f.Fenced = cmp.Or(termEnd.Reason, state.CauseFenced), state.Wall(termEnd.at)
 		stopped = heard
-		// In a switchover, the primary reports how long it had already blocked writers. The outage began that
-		// long before its report arrived.
+		// In a switchover, the old primary blocks writers some time before it steps down. Include that time in
+		// the write outage.
 		if termEnd.Held > 0 {
 			stopped = termEnd.at.Add(-termEnd.Held)
 		}
@@ -112,16 +112,16 @@ func (c *Contacts) Last(node string) time.Time {
 	return c.heard[node]
 }
 
-// Follow records that this node has renewed the lease of p while p was primary. It shows that this node was in
-// contact with p during p's term; see [Contacts.Followed].
+// Follow records that this node has granted a lease renewal to the primary p. Call it only after p's promotion
+// is complete.
 func (c *Contacts) Follow(p state.Primary) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.followed = max(c.followed, p.Epoch)
 }
 
-// Followed reports whether this process has renewed the lease of the primary p, or of a later primary. A node
-// acquires its lease while it is still a candidate, but only renewals after it became primary count.
+// Followed reports whether this process has granted a lease renewal to the primary p, or to a later primary.
+// Grants to a mere candidate do not count.
 func (c *Contacts) Followed(p state.Primary) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -42,8 +42,8 @@ func TestContacts(t *testing.T) {
 	}
 }
 
-// Chosen reports whether the previous primary picked a node as its successor in a switchover. A switchover by
-// another primary or in another epoch does not count.
+// A node counts as the chosen successor only if a switchover named it. The switchover must also match the
+// previous primary's ID and epoch.
 func TestChosen(t *testing.T) {
 	c := NewContacts()
 	c.Leave("a", 4, TermEnd{Reason: state.CauseSwitchover, Heir: "b"}, time.Now())

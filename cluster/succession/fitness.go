@@ -7,10 +7,11 @@ import (
 )
 
 const (
-	// methodQuiet asks a voter how suitable it is as the next primary, and how long ago it last granted a lease
-	// renewal.
+	// methodQuiet is the RPC that asks a voter how long the primary has been silent. The response also says how
+	// suitable that voter is as the next primary.
 	methodQuiet = "cluster.quiet"
-	// methodCampaign asks a voter to start an election. A dead primary's watchdog process (the guard) sends it.
+	// methodCampaign is the RPC that asks a voter to start an election. When a primary dies, a separate
+	// watchdog process on its host sends this request.
 	methodCampaign = "cluster.campaign"
 	// MethodFenced notifies a voter that nothing can be written in an epoch any more. The sender is the epoch's
 	// former primary or candidate, or that node's watchdog process (the guard).
@@ -38,8 +39,8 @@ func (f Fitness) compare(g Fitness) int {
 		}
 		return 1
 	}
-	// The length of the Raft log ranks before disk space and priority, because a node whose log lags may be
-	// unable to win the election. A winner whose disk is full can transfer leadership afterwards.
+	// Prefer the candidate with the longer Raft log, because a lagging node may be unable to win an election.
+	// Disk space and priority only break ties, since the winner can still hand over to a better node.
 	return cmp.Or(cmp.Compare(f.LastIndex, g.LastIndex), f.merit().Compare(g.merit()))
 }
 

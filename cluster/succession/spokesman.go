@@ -30,9 +30,10 @@ type campaignResponse struct {
 	Began bool `json:"began"`
 }
 
-// Spokesman is an RPC client that acts on behalf of a node without listening on a port. A node's watchdog
-// process (the guard) uses it to notify the voters when the node has died or hangs. A node that is about to
-// bootstrap from an archive uses it to check whether the old cluster still runs.
+// A Spokesman makes RPCs under a node's identity, but needs no running node and opens no port.
+//
+// A watchdog process uses one to tell the voters that its node has failed. A new node uses one to check that
+// the old cluster is gone before restoring from the archive.
 type Spokesman struct {
 	client *rpc.Client
 }

@@ -69,9 +69,8 @@ type Config struct {
 // Archive gives access to the archive voter, an object store that casts the third vote in a cluster of two
 // hosts.
 type Archive interface {
-	// Quiet reports whether the other host of a two-host cluster neither holds the lease nor is running for
-	// election. It finds out by reading the object store that acts as the third voter, whose ID is given. Quiet
-	// must return quickly.
+	// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. The
+	// ID selects the archive object that the two hosts share. Quiet must return quickly.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -130,9 +129,8 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; {
 		length, primary, term := s.renewals.since()
 		leader := s.member.Leader()
-		// Do not disturb a Raft leader that is just taking over. Such a leader is either still waiting to
-		// become primary, or has not renewed a lease with this node since its election. If it fails, Raft's own
-		// timeouts detect that.
+		// Do not disturb a newly elected Raft leader, which may not have had time to become primary and renew
+		// its lease. If it fails, Raft's own timeouts start another election.
 		busy := leader != "" && (leader != primary || s.member.Raft.Status().Term != term ||
 			s.member.State().Candidate == leader)
 		if length < s.renewals.limit() || busy || !s.member.IsVoter(s.member.Self()) {
@@ -158,12 +156,11 @@ func (s *Succession) replacePrimary(ctx context.Context) {
 	}
 }
 
-// pollVoters asks the other voters whether the primary's lease has expired. If a quorum says so, wait is zero.
-// Otherwise wait is the time until the next poll.
+// pollVoters asks the other voters whether the primary's lease has expired. It returns a zero duration if a
+// quorum says so, and otherwise the delay until the next poll.
 //
-// The voters that consider the lease expired try to start an election one after another, best candidate first.
-// The rank result is this node's place in that order, counting from 0. It is -1 if this node must not be a
-// candidate.
+// Voters then take turns at starting an election, best candidate first. The integer result is this node's turn:
+// 0 is first, and -1 is never.
 func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, s.member.Timing().Renewal)
 	defer cancel()
@@ -191,9 +188,8 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive builds a poll response for the archive voter (an object store that casts the third vote), which
-// cannot respond itself. The response reports the primary's lease as expired if the store shows that the other
-// host holds no lease and is not being elected.
+// pollArchive answers the question "has the primary's lease expired?" on behalf of the cluster's simulated
+// third voter. That voter is only an object in the archive, so this node reads the object and decides.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {
@@ -202,9 +198,11 @@ func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	return answer
 }
 
-// evaluateResponses returns this node's turn to start an election (0 is first, -1 is never). It also returns
-// the time until a quorum considers the primary's lease expired. A voter that did not respond has a zero entry
-// in answers.
+// evaluateResponses combines the voters' reports of how long the primary has been silent. A voter that did not
+// respond has a zero report.
+//
+// It returns this node's turn to start an election: 0 is first, and -1 is never. It also returns how long it
+// will take until a quorum considers the lease expired.
 func (s *Succession) evaluateResponses(voters []string, answers []quietResponse) (rank int, wait time.Duration) {
 	self := slices.Index(voters, s.member.Self())
 	if self < 0 {
@@ -236,9 +234,8 @@ func (s *Succession) Fitness() Fitness {
 	}
 }
 
-// campaign starts an election immediately, to replace the primary whose ID is in the from argument. If some
-// other node is already the Raft leader, no election is needed, and campaign reports success without starting
-// one.
+// campaign immediately starts an election to replace the primary with the given ID. If Raft already has a new
+// leader, it reports success without an election.
 func (s *Succession) campaign(ctx context.Context, from string) (began bool, err error) {
 	if leader := s.member.Leader(); leader != "" && leader != from {
 		return true, nil

@@ -26,9 +26,12 @@ var clusterBase = []string{
 // subpackages.
 func clusterBaseAnd(packages ...string) []string { return append(packages, clusterBase...) }
 
-// allowed maps each part of the module to the parts that it may import. The top layer is cmd, then come node,
-// then cluster and archive, with walstream at the bottom. The first matching rule applies, so a subdirectory's
-// rule precedes its parent's. A path includes its subpackages unless it ends in " itself".
+// The allowed table lists what each part of the module may import. The top layer is cmd, then come node, then
+// cluster and archive, with walstream at the bottom. The first matching rule applies, so a subdirectory's rule
+// precedes its parent's.
+//
+// For example, "walstream" permits that package and all its subpackages, while "walstream itself" permits only
+// the package.
 var allowed = []struct {
 	part string
 	may  []string

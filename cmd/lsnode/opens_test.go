@@ -18,8 +18,8 @@ import (
 // or has been quarantined. Package database creates replicas, and archive/livecopy maintains replicas outside
 // any node. The packages under walstream implement these functions and are exempt.
 var allowedCallers = map[string][]string{
-	// The archiving package needs sqlitedb.Open for one check: a new cluster must not start from a file that
-	// lsnode has already made read-only.
+	// Package archiving is allowed so that it can check that a file is not already another cluster's replica,
+	// before bootstrapping from it.
 	"sqlitedb.Open":               {"node/internal/database/dbfile", "archive/livecopy", "node/internal/archiving"},
 	"sqlitefile.NewWriter":        {"node/internal/database/dbfile"},
 	"apply.Open":                  {"node/internal/database/dbfile", "archive/livecopy"},
@@ -27,8 +27,8 @@ var allowedCallers = map[string][]string{
 	"apply.CreateWith":            {"node/internal/database", "archive/livecopy"},
 	"apply.CreatePlaceholder":     {"node/internal/database/dbfile"},
 	"apply.CreatePlaceholderLike": {"node/internal/database/dbfile", "archive/livecopy"},
-	// Package catalog creates empty placeholder databases before a node joins a cluster, and removes them if
-	// the join fails.
+	// Package catalog is allowed because it must remove its empty placeholder databases when a node fails to
+	// join a cluster.
 	"apply.RemovePlaceholder": {"node/internal/database/dbfile", "node/internal/database/catalog"},
 	"apply.Release":           {"node/cli", "archive/livecopy"},
 }

@@ -65,9 +65,10 @@ func (n notes) add(ctx context.Context, node, text string) (err error) {
 	return tx.Commit()
 }
 
-// read returns the total number of notes and a list of the most recent ones, newest first. If text is not
-// empty, only notes with that text are listed. The total is 0 whenever the list is empty. If the replica
-// does not exist yet, read returns no notes and leaves creating the file to lsnode.
+// read returns the most recent notes, newest first. A non-empty text restricts the list to notes with that
+// text. The count covers all notes in the table, but is 0 if the list comes back empty.
+//
+// If the replica does not exist yet, read returns no notes and leaves creating the file to lsnode.
 func (n notes) read(ctx context.Context, newest int, text string) (count int64, list []note, err error) {
 	if _, err := os.Stat(n.path); errors.Is(err, fs.ErrNotExist) {
 		return 0, nil, nil

@@ -81,8 +81,8 @@ type host struct {
 	heard   time.Duration
 	nextTry time.Duration
 	phaseAt time.Duration
-	// ready is the earliest time at which this host, as a candidate for primary, may report its own log
-	// position. The delay simulates making its databases read-only first.
+	// The ready field is the earliest time at which this host, as a candidate, counts its own log position in
+	// the election. The delay simulates stopping local writers, so that the position is final.
 	ready        time.Duration
 	attempt      int
 	epoch        uint64 // epoch in which this host is primary or a candidate for primary
@@ -92,7 +92,8 @@ type host struct {
 	peerMatch    int // Raft entries replicated to the other host in this term
 	archiveMatch int
 	best         []txn
-	// mayHoldClaim is true if the object store may still list this host as the holder of the lease.
+	// mayHoldClaim is true while the object store may contain a record of this host's lease. Such a record
+	// stops the other host from becoming primary.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
 	archiveSent time.Duration
@@ -312,8 +313,8 @@ func (h *host) stepDown(why string) {
 	})
 }
 
-// release gives up the lease that the archive granted to this host, by removing the host's entry from the
-// object store. It does nothing while another update of the store is running.
+// release erases the record of this host's lease from the object store, so that the other host need not wait
+// for the lease to expire. It does nothing if this host is busy with another store request.
 func (h *host) release(epoch uint64) {
 	if !h.mayHoldClaim || h.busy {
 		return

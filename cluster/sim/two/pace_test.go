@@ -7,8 +7,9 @@ import (
 )
 
 // longestOutage cuts the link between the two hosts just as the primary resigns, and returns the longest time
-// without an acknowledged commit. Both hosts can still reach a fast object store. The duration argument slows
-// down each attempt to become primary, by simulating databases that take that long to make read-only.
+// without an acknowledged commit. Both hosts can still reach a fast object store.
+//
+// The duration argument adds a delay to every attempt to become primary.
 func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Duration) {
 	w := newWorld(seed, r)
 	w.loss, w.slow, w.closing, w.calmAt = 0, false, closing, 1
@@ -34,9 +35,8 @@ func longestOutage(seed uint64, closing time.Duration, r rules) (longest time.Du
 	return max(longest, end-w.lastAck)
 }
 
-// Two partitioned hosts elect a primary promptly, even if each election is slow. Both request votes from a
-// shared object store, which records its latest vote. A host that finds a vote for the other host backs off
-// instead of disrupting that election.
+// Two hosts that cannot reach each other elect a primary promptly, even if each election is slow. They
+// coordinate through a shared object store. A host that sees the other's election in progress there backs off.
 func TestElectionsAreLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs long schedules")

@@ -7,8 +7,10 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// register is the only object in the simulated object store. It holds the archive's voting state. Its version
-// number supports conditional writes, and its timestamp comes from the last writer's wall clock.
+// A register is the only object in the simulated object store. The two hosts use it to emulate a third Raft
+// voter.
+//
+// Its version number supports conditional writes. Its timestamp comes from the last writer's wall clock.
 type register struct {
 	version int
 	record  archivevoter.Record
@@ -85,12 +87,11 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord does a read-modify-write of the archive's voting state in the simulated object store. The first
-// callback inspects the current state and may return a new one. The write is a compare-and-swap. After a
-// conflict or timeout, updateRecord rereads the state and retries if necessary.
+// updateRecord changes the object that the two hosts share in the simulated store, using compare-and-swap. It
+// retries after a conflict or timeout. It does nothing if this host already has an update in progress.
 //
-// The second callback receives the outcome, the previous state and the time at which the write was sent.
-// updateRecord does nothing while another update is running.
+// The "decide" callback computes the new content from the current one. The "then" callback receives the
+// outcome.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return
@@ -163,8 +164,10 @@ func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Rec
 	step(8, "", 0, archivevoter.Record{})
 }
 
-// observe caches the object that this host just read from or wrote to the store. If the lease recorded in that
-// object has changed, observe notes the current time, from which the lease's expiry is measured.
+// observe caches the content of the store's only object after a read or write.
+//
+// A primary renews its lease by updating that object. observe notes when it first sees each renewal, so that
+// this host can tell when the lease expires.
 func (h *host) observe(r register, own bool) {
 	h.rival.See(&r.record, own, h.clock(), timing)
 	if h.reg.version == 0 || h.reg.record.Lease != r.record.Lease {
@@ -173,8 +176,8 @@ func (h *host) observe(r register, own bool) {
 	h.reg, h.known = r, true
 }
 
-// claimBlocks reports whether the object store records a lease of the other host that may still be valid. While
-// it does, the archive must not vote for this host.
+// claimBlocks reports whether the other host may still be primary, judging by its last lease renewal in the
+// object store. If so, this host must not take over.
 func (h *host) claimBlocks(r *archivevoter.Record) bool {
 	seen := h.clock() - h.claimed
 	switch {

@@ -104,8 +104,8 @@ func (h *host) startCollecting() {
 	h.askPeer()
 }
 
-// plan proposes this host as primary once the host itself and one other voter have reported their log
-// positions. If the other voter is ahead, the host first copies its transactions.
+// plan proposes this host as primary once it knows its own log position and that of one other voter. If that
+// voter is ahead, this host first catches up with it.
 func (h *host) plan() {
 	if !h.selfYes && h.handlePositionRequest(h.epoch, h.newest()) {
 		h.selfYes = true
@@ -188,9 +188,10 @@ func (h *host) askPeer() {
 	}
 }
 
-// beat sends a heartbeat with the leader's Raft log to the other host. During promotion, the heartbeat also
-// requests the lease that this host needs to become primary. On a primary, it renews that lease and carries the
-// transactions.
+// beat sends the leader's heartbeat, with its Raft log, to the other host.
+//
+// From promotion onward, each heartbeat also renews the sender's lease. Once the sender is primary, the
+// heartbeat carries its database transactions too.
 func (h *host) beat(term, epoch uint64, sent time.Duration, log []archivevoter.Entry, answer func(*host, func())) {
 	renews, ships := h.phase >= promoting, h.phase == leading
 	commit, data := h.commit, slices.Clip(h.data)

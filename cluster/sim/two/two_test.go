@@ -73,8 +73,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
-// TestSecondLine checks that three of the safety rules are only a second line of defense. Disabling any one of
-// them alone must not cause a violation.
+// TestSecondLine checks that each safety rule listed below is only a second line of defense. Disabling just one
+// of them must not cause a violation.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

@@ -20,15 +20,16 @@ type rules struct {
 	// localYes injects a bug: a host that is trying to become primary counts the archive's vote without
 	// recording it in the object store.
 	localYes bool
-	// noTerm injects a bug: hosts ignore the Raft term and vote that are saved in the object store.
+	// noTerm injects a bug: the third Raft voter, whose state is kept in the object store, forgets its current
+	// term and whom it voted for.
 	noTerm bool
 	// noLogCheck injects a bug: the archive votes for a candidate even if the candidate's Raft log is outdated.
 	noLogCheck bool
-	// blindCopy injects a bug: a host replaces its Raft log with the one in the object store, even if the
-	// host's log is newer.
+	// blindCopy injects a bug: a host that is catching up from the third voter copies that voter's Raft log
+	// even if its own is newer.
 	blindCopy bool
-	// noWait injects a bug: a host obtains the archive's vote without waiting for the other host's lease to
-	// expire.
+	// noWait injects a bug: a host tries to become primary without waiting for the other host's lease, as
+	// recorded in the object store, to expire.
 	noWait bool
 	// storeClock injects a bug: a host judges whether the other host's lease has expired from a wall-clock
 	// timestamp in the object store. The correct protocol measures elapsed time on the local clock.
@@ -36,26 +37,26 @@ type rules struct {
 	// replyTime injects a bug: a lease renewal counts from when the object store responded, instead of from
 	// when the request was sent.
 	replyTime bool
-	// countFreed injects a bug. The archive is a third voter, and a primary can release it to vote for the
-	// other host. With the bug, the primary still counts the archive toward its own lease afterwards.
+	// countFreed injects a bug: a primary keeps relying on its lease in the object store after erasing it. The
+	// other host is by then free to take over.
 	countFreed bool
-	// openFreed injects a bug: a primary that steps down deletes its lease from the object store before its
-	// databases are read-only. The store is the third voter, and can then help elect the other host too early.
+	// openFreed injects a bug: a primary that steps down announces the end of its lease in the object store
+	// while its databases are still writable. The other host can then take over too early.
 	openFreed bool
-	// askEarly injects a bug: a former primary starts a new candidacy while its databases are still writable.
-	// The candidacy cancels the lease that it obtained earlier from the third voter, the object store.
+	// askEarly injects a bug: a former primary campaigns again while its databases are still writable.
+	// Campaigning erases its old lease from the object store, so that lease no longer keeps the other host out.
 	askEarly bool
-	// shortWait injects a bug: a former primary that failed to make its databases read-only supports a new
-	// candidate without waiting for its own lease to expire.
+	// shortWait injects a bug: a former primary helps elect a successor before its own lease has expired,
+	// although its databases may still be writable.
 	shortWait bool
-	// bareData injects a bug: the primary saves commits in the object store without checking for a newer Raft
-	// term there, and then acknowledges them.
+	// bareData injects a bug: the primary saves commits in the object store and acknowledges them, without
+	// checking that it has not been deposed.
 	bareData bool
 	// forgetData injects a bug: a new primary continues from its own log position even if a voter is further
 	// ahead.
 	forgetData bool
-	// dropEarly injects a bug. While the follower is down, a primary stores its lease and its commits in the
-	// object store. With the bug, removing the lease from the store also deletes those commits.
+	// dropEarly injects a bug: a primary that erases its lease from the object store also deletes the commits
+	// that it saved there. The other host may not have those commits yet.
 	dropEarly bool
 	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
 	anyOne bool
@@ -74,8 +75,8 @@ const (
 
 var (
 	hosts = lease.Timing{Renewal: renewal, Lease: 600 * ms, Margin: 100 * ms}
-	// timing configures the lease that the archive grants as a voter. The lease is shorter than in production,
-	// to keep simulation runs short.
+	// timing configures the lease that a primary renews by writing to the object store while the other host is
+	// unreachable. It is shorter than in production, to keep runs short.
 	timing = archivevoter.Timing{Renewal: 800 * ms, Lease: 3000 * ms, Margin: 500 * ms}
 )
 
@@ -114,8 +115,8 @@ type world struct {
 	cut      [3]bool // links that are down: host to host, host 0 to store, host 1 to store
 	loss     float64
 	slow     bool // the store has high latency
-	// closing is how long a candidate for primary takes to make its databases read-only before it reports its
-	// log position.
+	// The closing field delays every attempt to become primary. It simulates the time that a candidate needs to
+	// stop any writers left over from an earlier term.
 	closing time.Duration
 	calmAt  time.Duration // when faults stopped, or 0 while they continue
 	mark    uint64
