@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -27,8 +28,8 @@ type epochFolder struct {
 // whose manifest is missing or cannot be decrypted.
 //
 // A corrupt manifest hides which older folders a restore needs. To protect them from deletion, listFolders
-// returns only the folders after it.
-func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder, error) {
+// returns only the folders after it, and logs a warning.
+func listFolders(ctx context.Context, s store.Store, db string, log *slog.Logger) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
 		return nil, err
@@ -46,6 +47,8 @@ func listFolders(ctx context.Context, s store.Store, db string) ([]*epochFolder,
 			f.Epoch, err = layout.DecodeEpoch(text, db, epoch)
 		}
 		if errors.Is(err, store.ErrDamaged) || errors.Is(err, layout.ErrManifest) {
+			log.Warn("an archive manifest is corrupt; objects of its epoch and earlier epochs will not expire",
+				"database", db, "manifest", termDir.Manifest(), "error", err)
 			folders = nil
 			continue
 		}
@@ -211,7 +214,7 @@ func (w *sweep) folder(f *epochFolder, based bool) {
 // sweep finds the expired objects in the archive of d and queues them for deletion. They are deleted later,
 // once the queue has been saved in the Raft state.
 func (a *Archiver) sweep(ctx context.Context, s store.Store, d *Database, now time.Time) error {
-	folders, err := listFolders(ctx, s, d.name)
+	folders, err := listFolders(ctx, s, d.name, a.cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}
@@ -243,7 +246,7 @@ func (a *Archiver) remove(ctx context.Context, s store.Store, d *Database, now t
 		a.update(d, done)
 		return nil
 	}
-	folders, err := listFolders(ctx, s, d.name)
+	folders, err := listFolders(ctx, s, d.name, a.cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("find expired objects in the archive of %s: %w", d.name, err)
 	}

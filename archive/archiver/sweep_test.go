@@ -1,6 +1,7 @@
 package archiver
 
 import (
+	"log/slog"
 	"path"
 	"slices"
 	"strings"
@@ -128,9 +129,13 @@ func TestSweepWithCorruptManifest(t *testing.T) {
 	st := store.NewMemory(nil)
 	archivetest.Build(t, st, "app", "epoch 1\nsnapshot 1\nepoch 2 parent 1 branch 1\nraw 2-3\nepoch 3 parent 2 branch 3\nraw 4-5\nsnapshot 5")
 	st.Corrupt(layout.EpochFolder("app", 2, false).Manifest(), []byte("{"))
-	folders, err := listFolders(t.Context(), st, "app")
+	var log strings.Builder
+	folders, err := listFolders(t.Context(), st, "app", slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
 		t.Fatal(err)
+	}
+	if !strings.Contains(log.String(), layout.EpochFolder("app", 2, false).Manifest()) {
+		t.Errorf("the log does not name the corrupt manifest: %q", log.String())
 	}
 	ranges, _ := sweepable(sweepPolicy(), folders, time.Now().AddDate(1, 0, 0))
 	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r Range) bool { return r.Epoch != 3 }) {
