@@ -185,6 +185,7 @@ func (s *truncatingWriter) Write(p []byte) (int, error) {
 		s.ResponseWriter.(http.Flusher).Flush()
 		panic(http.ErrAbortHandler)
 	}
+	s.left -= len(p)
 	return s.ResponseWriter.Write(p)
 }
 
