@@ -44,8 +44,7 @@ type Source struct {
 	Time      time.Time // commit time at Position
 	PageSize  uint32
 	PageCount uint32
-	// Read copies the page with the given number into dst. Implementations must clear the read-only flag in the
-	// database header on page 1, so that a restored database is writable.
+	// Read copies the page with the given number into dst.
 	Read  func(no uint32, dst []byte) error
 	Close func() error
 }

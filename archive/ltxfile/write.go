@@ -92,8 +92,9 @@ func (w *writer) finish() (*File, error) {
 func (w *writer) abort() error { return errors.Join(w.enc.Cleanup(), w.file.Close()) }
 
 // Snapshot builds an LTX file that holds an entire database. It calls the read callback for each page, except
-// SQLite's lock-byte page. The callback must return page 1 without the read-only flag that lsnode may have set
-// in the database header. A large snapshot spills to a temporary file in dir.
+// SQLite's lock-byte page. A large snapshot spills to a temporary file in dir.
+//
+// If lsnode has made the database read-only, Snapshot omits that flag, so that a restored database is writable.
 func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, dst []byte) error) (*File, error) {
 	w, err := newWriter(dir, h)
 	if err != nil {
@@ -110,9 +111,19 @@ func Snapshot(ctx context.Context, dir string, h Header, read func(no uint32, ds
 		if err := read(no, data); err != nil {
 			return nil, errors.Join(err, w.abort())
 		}
+		if no == 1 {
+			clearFence(data)
+		}
 		if err := w.page(no, data); err != nil {
 			return nil, errors.Join(err, w.abort())
 		}
 	}
 	return w.finish()
+}
+
+// clearFence removes lsnode's read-only flag from the database header in page1, if the flag is set.
+func clearFence(page1 []byte) {
+	if h, err := sqlitefile.ParseDBHeader(page1); err == nil && h.WriteVersion == sqlitefile.MarkFenced {
+		sqlitefile.SetMark(page1, sqlitefile.MarkWAL)
+	}
 }
