@@ -15,8 +15,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// TestLargeRecord checks that data for thousands of databases is split across several objects. A mere lease
-// renewal must not rewrite those objects, and they must be deleted once the data is small again.
+// TestLargeRecord checks that the archive voter's record is split across several objects when it covers
+// thousands of databases. A mere lease renewal must not rewrite those objects, and they must be deleted once
+// the record is small again.
 func TestLargeRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes a large record")

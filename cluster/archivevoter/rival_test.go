@@ -40,8 +40,8 @@ func TestElectionIsLeftAlone(t *testing.T) {
 	p.vote(p.a, term, 3, 1, Write)
 }
 
-// A host backs off for longer each time the other host wins an election. TestClaimEndsElections checks that the
-// back-off is reset once a new primary acquires the lease.
+// A host backs off for longer each time the other host wins an election, up to a limit. TestClaimEndsElections
+// checks that the back-off is reset once a new primary acquires the lease.
 func TestClaimEndsElections(t *testing.T) {
 	var o Rival
 	timing := Timing{}.withDefaults()

@@ -138,8 +138,8 @@ func forEachStore(t *testing.T, test func(t *testing.T, st store.Store)) {
 	})
 }
 
-// TestVotesAsAnyVoter checks that the voter that the hosts emulate in object storage obeys Raft's rules. It
-// votes once per term, and rejects candidates with outdated logs and leaders of earlier terms.
+// TestVotesAsAnyVoter checks that the archive voter, which the hosts emulate in object storage, obeys Raft's
+// rules. It votes once per term, and rejects candidates with outdated logs and leaders of earlier terms.
 func TestVotesAsAnyVoter(t *testing.T) {
 	forEachStore(t, func(t *testing.T, st store.Store) {
 		p := newPair(t, st)
@@ -321,8 +321,8 @@ func TestBothWrite(t *testing.T) {
 	})
 }
 
-// TestLostRecord checks that vote requests fail with ErrLost once the object that records past votes has been
-// deleted or rolled back.
+// TestLostRecord checks that vote requests fail with ErrLost once the archive voter's record, which stores its
+// past votes, has been deleted or rolled back.
 func TestLostRecord(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

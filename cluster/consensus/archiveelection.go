@@ -12,8 +12,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// awaitSilence waits until no other voting host has responded for Timing.Silence, and then returns the voter
-// that stands in for such a host. If another host keeps responding, awaitSilence soon returns errNotNeeded.
+// awaitSilence waits until no other voting host has responded for Timing.Silence. It then returns the archive
+// voter, an object store that casts the third vote.
+//
+// If another host keeps responding, awaitSilence soon returns errNotNeeded. It returns errNoVoter if this node
+// has no access to the archive voter.
 func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, error) {
 	limit := a.c.timing().Silence
 	for started := time.Now(); a.c.Silence() < limit; {
@@ -33,12 +36,12 @@ func (a *archiveVoter) awaitSilence(id raft.ServerID) (*archivevoter.Voter, erro
 	return v, nil
 }
 
-// longestElection is how long a candidate keeps retrying a denied pre-vote. Raft itself waits up to twice its
-// election timeout for votes.
+// longestElection is how long a candidate keeps retrying a pre-vote that the archive has denied. Raft itself
+// waits up to twice its election timeout for votes.
 const longestElection = 2 * archiveElectionTimeout
 
-// vote requests a vote or pre-vote for this node from the third voter, which the hosts emulate in object
-// storage.
+// vote requests a vote or pre-vote for this node from the archive voter, a third voter that the hosts emulate
+// in object storage.
 //
 // If a pre-vote is denied because the other host seems active, vote retries for up to longestElection. Raft
 // itself would retry only seconds later.
@@ -110,8 +113,8 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// A Raft leader can leave a copy of its log in the archive. catchUpLoop fetches that copy whenever an election
-// shows that this node's log is older. It runs until Raft is closed.
+// A Raft leader can leave a copy of its log in the archive. catchUpLoop fetches that copy when the archive
+// denies this node a vote because this node's log is older. It runs until Raft is closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {

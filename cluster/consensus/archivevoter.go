@@ -24,8 +24,8 @@ type archiveVoter struct {
 	transport *peerTransport
 	voter     atomic.Pointer[archivevoter.Voter] // nil while this node has no access to the archive voter
 	closed    <-chan struct{}
-	// The behind channel wakes catchUpLoop when this node is denied a vote because its Raft log is outdated.
-	// The value is the term of that election.
+	// The behind channel wakes catchUpLoop when the archive denies this node a vote because this node's Raft
+	// log is outdated. The value is the term of that election.
 	behind chan uint64
 
 	mu           sync.Mutex
@@ -45,9 +45,11 @@ const (
 	// third voter, to commit it. This handles a follower that responds to heartbeats but cannot store entries,
 	// for example because its disk is full.
 	stallTimeout = time.Second
-	// heartbeatCacheTTL is how long after a write to the archive Raft's heartbeats to it are answered locally,
-	// to save requests. A primary that renews its lease through the archive uses a period based on the lease
-	// duration instead.
+	// heartbeatCacheTTL is how long Raft's heartbeats to the archive voter are answered locally, to save
+	// requests to the object store. The period starts when the leader confirms that it was the last to write
+	// the voter's state.
+	//
+	// A primary that renews its lease through the archive uses a period based on the lease duration instead.
 	heartbeatCacheTTL = 2 * time.Second
 	// candidacyDelay is the typical time between a new Raft leader's first two log entries. The first is Raft's
 	// no-op entry. With the second, the leader announces that it wants to become primary.
@@ -60,8 +62,8 @@ const (
 	archiveTimeout = 30 * time.Second
 )
 
-// Speak sets the Voter that answers Raft's RPCs to the third peer of a two-host cluster. That peer is emulated
-// in object storage. Pass nil if it is unavailable.
+// Speak sets the Voter that answers Raft's RPCs to the archive voter. The archive voter is the third peer of a
+// two-host cluster, emulated in object storage. Pass nil if it is unavailable.
 func (c *Consensus) Speak(v *archivevoter.Voter) { c.archive.voter.Store(v) }
 
 // Silence returns the time since this node last got a response from another voting host, or since startup if it
@@ -82,7 +84,7 @@ func (a *archiveVoter) leads(term uint64) bool {
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// await blocks until this leader needs the fallback voter, which the hosts emulate in object storage, and then
+// await blocks until this leader needs the archive voter, which the hosts emulate in object storage, and then
 // returns it. That voter is needed in any of these cases:
 //   - No other voting host responds.
 //   - The primary's lease depends on it.
@@ -116,8 +118,8 @@ func (a *archiveVoter) await(id raft.ServerID, term uint64) (*archivevoter.Voter
 	return nil, errNotNeeded
 }
 
-// append answers the leader's AppendEntries request to an emulated peer by copying the Raft log to the archive.
-// That peer is only a fallback, so append first blocks until the leader needs the peer for a quorum.
+// append answers the leader's AppendEntries request to the archive voter by copying the Raft log to object
+// storage. That voter is only a fallback, so append first blocks until the leader needs it for a quorum.
 func (a *archiveVoter) append(id raft.ServerID, req *raft.AppendEntriesRequest,
 	resp *raft.AppendEntriesResponse) error {
 	v, err := a.await(id, req.Term)

@@ -58,8 +58,8 @@ func (c *Consensus) header(to raft.ServerID) (raft.RPCHeader, raft.ServerAddress
 }
 
 // Unhurried(true) raises Raft's election timeout to at least archiveElectionTimeout, and Unhurried(false)
-// restores it. Elections need more time when a vote is recorded in object storage, because Raft ignores late
-// votes.
+// restores it. The longer timeout is needed when the archive is a voter. Its vote takes slow requests to an
+// object store, and Raft ignores late votes.
 func (c *Consensus) Unhurried(on bool) error {
 	c.timers.mu.Lock()
 	defer c.timers.mu.Unlock()

@@ -17,8 +17,11 @@ type Timing struct {
 	// Heartbeat is the minimum time that a follower waits without contact from the leader before it attempts an
 	// election. The leader sends each voter five to ten heartbeats in that time. Default 400 ms.
 	Heartbeat time.Duration
-	// The Election timeout is the minimum wait before an undecided election is repeated. It also limits each
-	// step of a leadership transfer. It defaults to the Heartbeat timeout and must not be shorter.
+	// The Election timeout is the minimum wait before an undecided election is repeated. It defaults to the
+	// Heartbeat timeout and must not be shorter.
+	//
+	// A leadership transfer waits this long for its target to catch up, and this long again for the target to
+	// be elected.
 	Election time.Duration
 	// LeaderLease is how long a leader waits without responses from a quorum before it steps down. It must be
 	// at most Heartbeat, which is the default.

@@ -13,8 +13,8 @@ const (
 // retryStale sends an idempotent request and retries it if it fails quickly. After a peer restarts, each pooled
 // connection to it fails on first use, so retryStale allows enough retries to use up the pool.
 //
-// This matters for vote requests. Raft sends each only once per election, so one failure could cost an election
-// timeout of several seconds.
+// This matters for vote requests. Raft sends each only once per election, so one failure could cost a whole
+// election timeout.
 func retryStale(request func() error) error {
 	began := time.Now()
 	err := request()

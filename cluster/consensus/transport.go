@@ -142,8 +142,8 @@ const keySeparator = "#"
 // withholds a replication error until the peer answers a heartbeat again, the peer is removed, or leadership
 // ends.
 //
-// It also hands incoming heartbeats to heartbeatRouter, and RPCs for the voter that is emulated in object
-// storage to archiveVoter.
+// It also hands incoming heartbeats to heartbeatRouter, and RPCs for the archive to archiveVoter. The archive
+// is an object store that can act as a third voter.
 type peerTransport struct {
 	*raft.NetworkTransport
 	member  func(raft.ServerID) (Member, bool)
@@ -210,8 +210,9 @@ func (t *peerTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	return err
 }
 
-// InstallSnapshot implements [raft.Transport]. One peer may be emulated in object storage. For that peer an
-// ordinary append is enough, because each append writes the snapshot as well as the log.
+// InstallSnapshot implements [raft.Transport]. The target may be the archive voter, a peer that is emulated in
+// object storage. For that peer an ordinary append is enough, because each append writes the snapshot as well
+// as the log.
 func (t *peerTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if !archivevoter.Is(string(id)) {
