@@ -68,8 +68,8 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed records that this node is no longer primary, but that its databases may still be writable. The node
-// then supports no candidate until its old lease must have expired.
+// Deposed records that this node is no longer primary, but that its databases may still be writable. Candidates
+// must then wait for this node's old lease to expire, unless [Voter.Fenced] reports that writes have stopped.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())

@@ -24,6 +24,7 @@ func (m Merit) Compare(other Merit) int {
 	return cmp.Or(cmp.Compare(other.Behind, m.Behind), cmp.Compare(m.Priority, other.Priority))
 }
 
-// YieldsTo reports whether m's node has a full disk while the other node has free space. When a primary is
-// chosen, this outweighs priority, replication lag and even an operator's choice.
+// YieldsTo reports whether m's node has a full disk while the other node has free space. This outweighs
+// priority and replication lag when a primary is chosen. If the other node is eligible, even an operator's
+// switchover to m's node is rejected.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

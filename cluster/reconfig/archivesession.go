@@ -50,8 +50,8 @@ type ArchiveSession struct {
 	// The demand counter, while positive, makes the primary use the archive for its quorum even if the follower
 	// is reachable. It is raised when the follower is too slow or is about to be removed.
 	demand atomic.Int32
-	// mayHoldClaim is true while the archive may contain a record of this primary's lease. Such a record stops
-	// the other host from taking over. The flag is set before the record is written, and cleared after it is
+	// mayHoldClaim is true while this primary's lease may be stored in the archive, where it stops the other
+	// host from taking over. The flag is set before the lease is written there, and cleared after the lease is
 	// erased.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
@@ -75,8 +75,8 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 // session replace the previous primary's commits in the archive's voter object.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds reports whether the archive may contain a record of this primary's lease. In a two-host cluster, the
-// primary writes such a record to stop an unreachable follower from taking over.
+// Holds reports whether this primary's lease may be stored in the archive. In a two-host cluster, the primary
+// stores its lease there to stop an unreachable follower from taking over.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
 // claimState holds the variables of the loop in [ArchiveSession.Keep], which keeps the primary's lease alive
@@ -182,8 +182,8 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// release erases the record of this primary's lease from the archive. That record stops the other host from
-// taking over, so the primary must no longer be relying on it.
+// release erases this primary's lease from the archive, which may then vote for the other host. The caller must
+// already have stopped counting the archive toward the lease's quorum.
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
@@ -222,10 +222,10 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that the regular backup does not cover yet, to be stored in the archive's
-// voter object.
+// heldNow returns the recent commits that are not archived yet. The archive stores them separately, in its role
+// as the third voter of a two-host cluster.
 //
-// Until this node is primary, it returns nil, which leaves the commits in that object unchanged.
+// Until this node is primary, heldNow returns nil, which leaves the stored commits unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
 	if !t.began.Load() {
 		return nil

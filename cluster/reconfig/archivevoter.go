@@ -26,12 +26,12 @@ type Archive interface {
 	// Open returns the object store in which the archive, acting as a Raft voter, keeps its state. An error
 	// explains why the archive cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil if the archive can start to stand in for an unreachable follower. This node must be
-	// primary, and every database with commits must already have a backup. Only newer commits then have to be
-	// written during an outage.
+	// Ready returns nil if the archive can become the third voter of a two-host cluster. This node must be
+	// primary, and every database with commits must already be in the archive. As a voter, the archive then has
+	// to store only newer commits.
 	Ready() error
-	// Held returns the recent commits that the regular backup does not cover yet. They will replace the
-	// argument, which is the set now stored in the archive's voter object.
+	// Held returns the recent commits that are not archived yet. They will replace the argument, which is the
+	// set that the archive now stores in its role as a voter.
 	//
 	// For each database, the result must end at the same position as the argument or later. Held must not
 	// block.
@@ -73,8 +73,8 @@ type ArchiveVoter struct {
 	// The moved flag is set if this node is now configured with a different archive. It then cannot use the
 	// simulated third voter, whose state is in the old archive. Guarded by mu.
 	moved bool
-	// obstacle is the error that kept this primary from setting up the cluster's simulated third voter, or nil.
-	// Guarded by mu.
+	// obstacle is the error that kept this primary from adding the archive as the cluster's third voter, or
+	// nil. Guarded by mu.
 	obstacle error
 }
 
@@ -142,8 +142,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setObstacle records why setting up the cluster's simulated third voter failed, and logs the error if it has
-// changed. Pass nil to clear it.
+// setObstacle records why the archive could not be added as the cluster's third voter, and logs the error if it
+// has changed. Pass nil to clear it.
 func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -191,8 +191,8 @@ func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
 	return nil
 }
 
-// Run keeps this node's access to the cluster's simulated third voter up to date, until ctx is done. It polls
-// every second, because that voter can be added or removed at any time.
+// Run keeps this node ready to use the archive as the cluster's third voter, until ctx is done. It polls every
+// second, because that voter can be added or removed at any time.
 func (a *ArchiveVoter) Run(ctx context.Context) {
 	checked := ""
 	for {
@@ -327,8 +327,8 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the recent commits that a primary wrote to the archive while its follower was unreachable. It
-// reads a local cache, and returns nil if the cache is not from the current Raft term.
+// Held returns the recent commits that the archive stores as the third voter of a two-host cluster. It reads a
+// local cache, and returns nil if the cache is not from the current Raft term.
 //
 // Call it only on the Raft leader, during promotion or while the quorum depends on the archive.
 func (a *ArchiveVoter) Held() archivevoter.Held {
@@ -426,8 +426,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release erases the record of this node's lease from the archive, and reports whether it succeeded. After a
-// failure, the lease eventually expires anyway.
+// release erases this node's lease from the archive, which stores the lease in its role as a voter. It reports
+// whether it succeeded. After a failure, the lease eventually expires anyway.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

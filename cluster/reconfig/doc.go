@@ -3,12 +3,12 @@
 // Package cluster calls it on the primary.
 //
 // A two-host cluster can simulate a third voter, so that it survives the failure of either host (package
-// archivevoter). This voter has no process. Its state is an object in the archive, called its record, which
-// both hosts read and write. While the follower is unavailable, the primary reaches a quorum by writing its
-// lease and its recent commits to the record.
+// archivevoter). This archive voter has no process. Its state is an object in the archive, called its record,
+// which both hosts read and write. While the follower is unavailable, the primary reaches a quorum by writing
+// its lease and its recent commits to the record.
 //
 // An [ArchiveVoter] gives a node access to the record, for example during elections. An [ArchiveSession] lets
-// the primary add the simulated voter, remove it, and renew the lease with it.
+// the primary add the archive voter, remove it, and renew the lease with it.
 //
 // The package does not admit nodes or choose the primary. It treats the commits in the record as opaque data,
 // which the node's [Archive] supplies.

@@ -25,8 +25,8 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. It
-	// ignores nodes that are down or far behind. The returned function ends the requirement, and is safe to
+	// The Expect method makes each sync wait until the given nodes have its commits, in addition to a quorum.
+	// It ignores nodes that are down or far behind. The returned function ends the requirement, and is safe to
 	// call twice.
 	Expect(nodes []string) (release func())
 }

@@ -39,9 +39,9 @@ const (
 type Config struct {
 	DataDir string
 	Token   secure.Token // the configured token; defaults to the one in the data directory
-	// The next three fields support token rotation. Rekeyed, if set, is called when the accepted tokens change.
-	// CloseIdle, if set, closes idle connections so that they are reopened with the new token. Restartable
-	// lists the protocols whose connections may be closed at any time.
+	// The next three fields support token rotation. Rekeyed, if set, is called when this node switches tokens
+	// or changes which tokens it accepts. CloseIdle, if set, closes idle connections so that they are reopened
+	// with the new token. Restartable lists the protocols whose connections may be closed at any time.
 	Rekeyed     func(tokens []secure.Token)
 	CloseIdle   func()
 	Restartable []string

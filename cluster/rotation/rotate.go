@@ -159,8 +159,8 @@ func (k *Keys) CancelRotation(ctx context.Context) error {
 // ConfirmArchive records through Raft that the archive is ready for the next step of a token rotation. The
 // change is committed on return.
 //
-// The cluster proves that it owns the archive with a key derived from its token. The primary calls
-// ConfirmArchive after updating that key, or immediately if there is no archive.
+// The archive stores a proof of ownership that is derived from the cluster's token. The primary calls
+// ConfirmArchive after updating that proof, or immediately if there is no archive.
 func (k *Keys) ConfirmArchive(ctx context.Context, r *state.Rotation) error {
 	return k.member.Propose(ctx, state.Command{ConfirmRotation: &state.ConfirmRotation{To: r.To, Phase: r.Phase,
 		Archive: true}})
