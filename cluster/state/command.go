@@ -114,8 +114,8 @@ type Candidacy struct {
 // Promote is the command that turns the current candidate into the primary. The Start field gives the position
 // at which it takes over each database. Any later commits by previous primaries are discarded.
 //
-// As an exception, a zero position discards nothing. A node with an empty replica thus cannot wipe out everyone
-// else's data.
+// As an exception, a zero position is ignored if the database already has a history. A node with an empty
+// replica thus cannot wipe out everyone else's data.
 type Promote struct {
 	Epoch uint64              `json:"epoch"`
 	Node  string              `json:"node"`

@@ -17,9 +17,9 @@ type Recovery struct {
 // there was none.
 func (s *State) LastRecovery() Recovery { return Recovery{Epoch: s.Recovered, At: s.RecoveredAt} }
 
-// DroppedBy reports whether this member must accept that "lsnode recover", run on another node, has removed it
-// from the cluster. lastContact is when this member last heard from its primary, or zero if it has not since
-// starting.
+// DroppedBy reports whether "lsnode recover", run on another node, has removed this member from the cluster, as
+// far as this member alone can judge. lastContact is when this member last heard from its primary, or zero if
+// it has not since starting.
 //
 // The result is true except in these cases:
 //   - This member's state already includes that recovery or a later one.

@@ -120,6 +120,9 @@ func (s Segment) contains(p Position) bool {
 //
 // A primary announces a new database through Raft, and then starts writing. Those commits can reach this node
 // before the announcement does, and must not be mistaken for discarded ones.
+//
+// The assumption is safe because a primary writes only after Raft has committed the announcement. Raft accepts
+// the announcement only from the newest primary.
 func (l Line) effectiveSegments(db string) []Segment {
 	segments := l.Segments(db)
 	if newest := walstream.Epoch(l.Newest()); len(segments) > 0 && segments[0].Epoch < newest {

@@ -71,8 +71,8 @@ type BeginRotation struct {
 // ConfirmRotation is the command by which a node reports that it has completed a phase of a token rotation. It
 // is ignored unless it names the current phase.
 //
-// The primary sets the Archive field to report that it has updated the archive's ownership key, which is
-// derived from the token.
+// The primary sets the Archive field to report that it has updated the proof that this cluster owns the
+// archive. That proof is derived from the token.
 type ConfirmRotation struct {
 	To      string        `json:"to"`
 	Phase   RotationPhase `json:"phase"`
@@ -116,8 +116,8 @@ func (s *State) WaitsFor() (nodes []string) {
 	return nodes
 }
 
-// WaitsForArchive reports whether the token rotation is waiting for the primary to update the archive's
-// ownership key, which is derived from the token.
+// WaitsForArchive reports whether the token rotation is waiting for the primary to update the proof that this
+// cluster owns the archive. That proof is derived from the token.
 //
 // The primary has to confirm this step even if the cluster has no archive.
 func (r *Rotation) WaitsForArchive() bool { return r.Phase != RotationAccept && !r.Archived }
@@ -229,8 +229,8 @@ func (s *State) advanceRotation() {
 
 // recoverRotation adjusts an unfinished token rotation when "lsnode recover" removes all other members.
 //
-// A rotation that is still in its first phase is canceled. That is safe, because the removed nodes cannot have
-// stopped accepting the old token yet. A later rotation phase continues.
+// A rotation that is still in its first phase is canceled. The removed nodes still accept the old token then,
+// unless an operator let the rotation skip this node. A rotation in a later phase continues.
 //
 // The serial number jumps far ahead, so that returning nodes do not ignore the new token state as outdated.
 func (s *State) recoverRotation() {

@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// The cluster stores a cursor for each stream of row changes, to remember how far delivery has progressed.
-// MaxSent limits the number of cursors, and MaxSentPlace limits the length of each in bytes.
+// A sink is a consumer of row changes. The cluster stores a cursor for each sink and database, to remember how
+// far delivery has progressed. MaxSent limits the number of cursors, and MaxSentPlace limits the length of each
+// in bytes.
 const (
 	MaxSent      = 10_000
 	MaxSentPlace = 1024
@@ -79,10 +80,11 @@ func (s *State) recordSinks(names []string) {
 	s.Sinks = slices.Compact(all)
 }
 
-// IsNewSink reports whether the named consumer of row changes is certain to be new to this cluster.
+// IsNewSink reports whether the named sink, a consumer of row changes, is new. A sink is new if the state has
+// neither its name nor a cursor for it.
 //
-// A cluster restored from the archive cannot know which consumers existed before, so it always returns false.
-// Such a cluster is recognized by its very high first epoch.
+// A cluster restored from the archive cannot know which sinks existed before, so the result there is always
+// false. Such a cluster is recognized by its very high first epoch.
 func (s *State) IsNewSink(name string) bool {
 	if s.Began() >= epochStep || slices.Contains(s.Sinks, name) {
 		return false

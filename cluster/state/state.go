@@ -86,8 +86,8 @@ type State struct {
 	// configured consumers again.
 	Sinks []string `json:"sinks,omitempty"`
 
-	// TimingChanges is the recent history of changes to the cluster's lease duration, oldest first. The last
-	// entry is in force.
+	// TimingChanges is the recent history of the cluster's timing level, which sets the lease duration. The
+	// oldest change comes first, and the last one is in force.
 	TimingChanges []TimingChange `json:"timingChanges,omitempty"`
 }
 

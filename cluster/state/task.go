@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// ErrTaskBusy means that a run-once command, such as a schema migration, cannot start. It is already running,
-// has already succeeded, or conflicts with another running command. An outdated request to retry gets the same
-// error.
+// ErrTaskBusy means that a run-once task, such as a schema migration, cannot start. The task is already
+// running, has already succeeded, or conflicts with another running task. An outdated request to retry gets the
+// same error.
 var ErrTaskBusy = errors.New("a task is running or has already run")
 
 // These limits keep the history of run-once tasks, such as schema migrations, small. A task counts as 1 toward
@@ -44,13 +44,14 @@ type Task struct {
 	Ended   time.Time `json:"ended,omitzero"`
 	End     TaskEnd   `json:"end,omitempty"`
 	Status  int       `json:"status,omitempty"` // exit status of a failed command
-	// The Before and After maps hold each database's bookmark from the start and the successful end of this
-	// run-once command. A database that did not exist yet maps to "". A map is left empty if it would exceed
-	// MaxTaskDatabases entries.
+	// The Before and After maps hold a bookmark for each database that this task uses, from the task's start
+	// and from its successful end. A database that did not exist yet maps to "". A map is left empty if it
+	// would exceed MaxTaskDatabases entries.
 	Before map[string]string `json:"before,omitempty"`
 	After  map[string]string `json:"after,omitempty"`
-	// Contents is one checksum over all databases at the start of this run-once command, used to detect whether
-	// they have changed since. It replaces the Before map if there are more than MaxTaskDatabases databases.
+	// Contents is one checksum over the databases that this task uses, taken when the task starts. It shows
+	// whether they have changed since. It replaces the Before map if the task uses more than MaxTaskDatabases
+	// databases.
 	Contents string `json:"contents,omitempty"`
 }
 

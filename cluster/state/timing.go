@@ -25,7 +25,8 @@ const (
 	TimingSetting TimingCause = "setting"
 )
 
-// TimingChange is a Raft command that changes the cluster's lease duration. Older binaries exit on reading it.
+// TimingChange is a Raft command that changes the cluster's timing level, which sets the lease duration. Older
+// binaries exit on reading it.
 //
 // Its sequence number must be one higher than that of the previous change. A node that has missed a change thus
 // cannot overwrite it.

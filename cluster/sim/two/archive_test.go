@@ -94,8 +94,8 @@ func (h *host) askArchive(now time.Duration) {
 	}
 }
 
-// applyTermRule returns the third voter's stored state, normally unchanged. If the test injects the noTerm bug,
-// it returns a copy without the Raft term and vote, so that requests from outdated terms succeed.
+// applyTermRule returns the archive voter's record, normally unchanged. If the test injects the noTerm bug, it
+// returns a copy without the Raft term and vote, so that requests from outdated terms succeed.
 func (h *host) applyTermRule(r *archivevoter.Record) *archivevoter.Record {
 	if !h.w.rules.noTerm {
 		return r

@@ -62,8 +62,8 @@ type host struct {
 	data           []txn
 	synced         int
 
-	// open is true if the databases have been made writable. It survives a crash of lsnode, because
-	// applications can keep writing until the lease expires.
+	// open is true if the databases have been made writable. It stays true after lsnode crashes, until the
+	// guard process makes the databases read-only or lsnode restarts.
 	open bool
 	// deadline is the time at which the databases become read-only unless the lease is renewed.
 	deadline time.Duration
@@ -92,12 +92,12 @@ type host struct {
 	peerMatch    int // Raft entries replicated to the other host in this term
 	archiveMatch int
 	best         []txn
-	// mayHoldClaim is true while the object store may contain a record of this host's lease. Such a record
-	// stops the other host from becoming primary.
+	// mayHoldClaim is true while the archive voter's record in the object store may still name this host as the
+	// lease holder.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
 	archiveSent time.Duration
-	// archiveNext is the earliest time at which this host may contact the object store again after a failed or
+	// archiveNext is the earliest time at which askArchive may contact the object store again after a failed or
 	// rejected request.
 	archiveNext    time.Duration
 	peerDurable    int // number of transactions durable on the other host in this epoch

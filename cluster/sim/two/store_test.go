@@ -87,11 +87,11 @@ func (h *host) request(exec func() outcome, then func(outcome)) {
 	})
 }
 
-// updateRecord changes the object that the two hosts share in the simulated store, using compare-and-swap. It
+// updateRecord changes the archive voter's record in the simulated object store, using compare-and-swap. It
 // retries after a conflict or timeout. It does nothing if this host already has an update in progress.
 //
-// The "decide" callback computes the new content from the current one. The "then" callback receives the
-// outcome.
+// The "decide" callback computes the new record from the current one. The "then" callback receives the outcome,
+// with the previous record and the time at which the write was sent.
 func (h *host) updateRecord(decide func(*archivevoter.Record) (*archivevoter.Record, archivevoter.Verdict), then func(v archivevoter.Verdict, ok bool, old archivevoter.Record, sent time.Duration)) {
 	if h.busy {
 		return

@@ -75,6 +75,9 @@ func TestEachRuleIsNeeded(t *testing.T) {
 
 // TestSecondLine checks that each safety rule listed below is only a second line of defense. Disabling just one
 // of them must not cause a violation.
+//
+// For example, a lease needs two of the three votes, and a host's vote expires much sooner than the archive's.
+// A primary that steps down therefore soon becomes read-only, even if it gave up the archive's vote too early.
 func TestSecondLine(t *testing.T) {
 	for name, r := range map[string]rules{
 		"nobody's written time counts":                   {storeClock: true},

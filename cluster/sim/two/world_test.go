@@ -40,11 +40,11 @@ type rules struct {
 	// countFreed injects a bug: a primary keeps relying on its lease in the object store after erasing it. The
 	// other host is by then free to take over.
 	countFreed bool
-	// openFreed injects a bug: a primary that steps down announces the end of its lease in the object store
-	// while its databases are still writable. The other host can then take over too early.
+	// openFreed injects a bug: a primary that steps down erases its lease from the object store while its
+	// databases are still writable.
 	openFreed bool
-	// askEarly injects a bug: a former primary campaigns again while its databases are still writable.
-	// Campaigning erases its old lease from the object store, so that lease no longer keeps the other host out.
+	// askEarly injects a bug: a former primary that campaigns again erases its old lease from the object store
+	// without waiting until its databases are read-only.
 	askEarly bool
 	// shortWait injects a bug: a former primary helps elect a successor before its own lease has expired,
 	// although its databases may still be writable.
@@ -60,8 +60,8 @@ type rules struct {
 	dropEarly bool
 	// anyOne injects a bug: a candidate becomes primary without learning the log position of any other voter.
 	anyOne bool
-	// noBackoff injects a bug: a host keeps starting elections even when it sees that the other host has just
-	// won one. The two can then disrupt each other indefinitely.
+	// noBackoff injects a bug: a host takes the archive's vote even when it sees that the other host has just
+	// won an election. The two can then disrupt each other's elections repeatedly.
 	noBackoff bool
 	// wildClocks makes the hosts' clock rates differ by more than the lease's safety margin allows.
 	wildClocks bool
