@@ -387,7 +387,7 @@ type Status struct {
 	Since time.Time
 	// Newest transaction that the last successful restorability check found restorable; 0 if none.
 	Proven walstream.TXID
-	// ProvenAt is when a check last confirmed that the archive can be restored.
+	// ProvenAt is when the periodic restorability check last confirmed that the archive can be restored.
 	ProvenAt time.Time
 	Tested   Proof // the last successful test restore
 	// Err joins the archive's current problems, or is nil if there are none. A problem is a failing upload or

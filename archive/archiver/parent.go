@@ -61,6 +61,9 @@ func (a *Archiver) findEnd(ctx context.Context, s store.Store, d *Database) erro
 
 // resume loads the manifest of the current epoch's archive folder, so that uploads can continue in a folder
 // that already exists. The error wraps [ErrForeign] if another node or cluster wrote the manifest.
+//
+// The folder can exist because the database was unregistered and registered again in this epoch. It can also
+// exist because an upload succeeded but its response was lost.
 func (a *Archiver) resume(ctx context.Context, s store.Store, d *Database) error {
 	key := a.termFolder(d, s).Manifest()
 	text, err := readManifest(ctx, s, key)
@@ -155,11 +158,11 @@ func (a *Archiver) findEndInFolder(ctx context.Context, s store.Store, d *Databa
 	return archiveEnd{}, nil
 }
 
-// newestConfirmed returns the end of the newest archived segment that is on this node's timeline, or the zero
-// value if it finds none.
+// newestConfirmed returns the end of the newest archived segment whose database checksum matches this node's
+// transaction log. It returns the zero value if it finds none.
 //
-// The segments must be sorted by their last TXID. The binary search assumes that segments from another timeline
-// come last.
+// The segments must be sorted by their last TXID. The binary search assumes that the matching segments come
+// first.
 func (a *Archiver) newestConfirmed(ctx context.Context, s store.Store, d *Database, f layout.Folder,
 	segments []layout.Segment) (archiveEnd, error) {
 	var best archiveEnd

@@ -65,8 +65,9 @@ type planner struct {
 	// Position of the last archived transaction that matches this node's log; zero if not yet known.
 	archived walstream.Position
 	at       time.Time // Commit time of the last archived transaction.
-	// restorePoint is a transaction to which a caller wants to be able to restore exactly, or 0 if there is
-	// none. A restore applies only whole archive objects, so an uploaded object must end at this transaction.
+	// restorePoint is the transaction that was last passed to [Archiver.Keep], or 0 if there is none. A restore
+	// must be able to stop exactly there. Restores apply only whole segments, so a segment must end at this
+	// transaction.
 	restorePoint walstream.TXID
 
 	// For each compaction level, the segments that are not yet merged into the next level, in TXID order.
@@ -83,7 +84,7 @@ type planner struct {
 	proveAt time.Time // When the next restorability check is due; zero if none is scheduled.
 	proven  Proof     // the last successful restorability check
 	tests   testState // state of test restores
-	// distrusted is true if a trial restore found the archive damaged. The next snapshot must then be read from
+	// distrusted is true if a test restore found the archive damaged. The next snapshot must then be read from
 	// the live database instead of being built from the archive.
 	distrusted bool
 	// When to upload a snapshot to repair an unrestorable archive; zero if no repair is scheduled.
@@ -234,7 +235,7 @@ func (s *planner) requestFlush(now time.Time) {
 	s.flushRequested = true
 }
 
-// The found method records that the archive ends at pos.
+// The found method records pos as the last archived position, after which uploads continue.
 func (s *planner) found(folder walstream.Epoch, pos walstream.Position, at time.Time) {
 	s.folder, s.archived, s.at = folder, pos, at
 }
@@ -370,7 +371,7 @@ func (s *planner) madeSnapshot(pos walstream.Position, now time.Time) {
 }
 
 // The report method returns the state that a later primary needs in order to take over this database's archive.
-// The caller saves it in the Raft state.
+// The archiver periodically saves this state in Raft.
 func (s *planner) report() Report {
 	r := s.lastReport
 	if !s.archived.IsZero() {
@@ -445,11 +446,11 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// The failed method records that job j has failed, and delays further jobs of the same category with
-// exponential backoff.
+// The failed method records that job j has failed. It delays further jobs in the same lane (uploads or
+// maintenance) with exponential backoff.
 //
-// A failure during maintenance may mean that the archive is damaged, so it triggers a check unless a repair is
-// already scheduled.
+// A failure during maintenance may mean that the archive is damaged, so it triggers a restorability check
+// unless a repair is already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
 		s.proveBy(now)

@@ -37,7 +37,7 @@ type Range struct {
 	Level layout.Level    `json:"level"`
 	Max   walstream.TXID  `json:"max"`
 	At    time.Time       `json:"at"` // when the archiver decided to delete these objects
-	// The Folder field is true if the range covers an epoch's entire archive directory, including its manifest.
+	// The Folder field is true if the range covers an epoch's entire archive folder, including its manifest.
 	// Level and Max are then zero.
 	Folder bool `json:"folder,omitempty"`
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Proof records that the archive was found to be restorable, either by a quick check or by a full test restore.
-// The zero value means that this has not happened yet.
+// Proof records that the archive was found to be restorable, either by a quick restorability check or by a full
+// test restore. The zero value means that this has not happened yet.
 type Proof struct {
 	TXID walstream.TXID `json:"txid"` // last restorable transaction
 	At   time.Time      `json:"at"`   // time of the check
@@ -25,10 +25,10 @@ const (
 )
 
 // Expired returns an error if a periodic verification of the archive is overdue by more than a grace period. A
-// quick check is due daily, and a test restore as often as the policy says.
+// quick restorability check is due at least daily, and a test restore as often as the policy says.
 //
-// The since argument is when the node started. Time before that does not count as overdue, because a stopped
-// node cannot verify anything.
+// The since argument is the earliest time at which verification was possible, such as the node's start. Time
+// before that does not count as overdue.
 //
 // An archive with no recorded verification is not overdue. It may be new, or come from an older lsnode version.
 func (r Report) Expired(p Policy, since, now time.Time) error {

@@ -56,8 +56,8 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 	return nil
 }
 
-// folder describes the directory in the archive to which this primary uploads one database. Each epoch has its
-// own directory. A manifest in the directory says from which earlier epoch and position, if any, the uploads
+// The folder type describes the archive folder to which this primary uploads one database. Each epoch has its
+// own folder. A manifest in the folder says from which earlier epoch and position, if any, the uploads
 // continue.
 type folder struct {
 	mu sync.Mutex

@@ -22,8 +22,8 @@ type testState struct {
 	// The most recent successful test restore, possibly under an earlier primary. Its time is zeroed when
 	// damage found by a later test is repaired, so that another test runs soon.
 	last Proof
-	// The cleared field is when damage found by a test restore was repaired. It is zero if no repair awaits a
-	// new test.
+	// The cleared field is when damage found by a test restore was last repaired, or zero if it never was. A
+	// successful test restore resets it to zero.
 	cleared time.Time
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure

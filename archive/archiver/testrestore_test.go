@@ -54,8 +54,8 @@ func TestNeverTested(t *testing.T) {
 	})
 }
 
-// corruptSnapshot flips a bit in the middle of the newest snapshot and returns the snapshot's key. Only reading
-// the whole snapshot reveals this damage.
+// corruptSnapshot flips a bit in the middle of the newest snapshot and returns the snapshot's key. The
+// archiver's quick restorability check misses this damage, because it does not validate pages.
 func (w *world) corruptSnapshot() (key string) {
 	w.t.Helper()
 	plan, err := restore.NewSource(w.store, testDB).Plan(w.t.Context(), restore.Target{})

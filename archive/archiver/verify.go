@@ -21,7 +21,7 @@ const (
 // modified.
 type checked struct {
 	outline *restore.Outline
-	// sizes holds the size of each archived object that was found intact, by key.
+	// sizes holds the size of each archived object that passed the restorability check, by key.
 	sizes map[string]int64
 }
 
