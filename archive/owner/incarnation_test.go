@@ -10,8 +10,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Once a new cluster is restored from an archive, the old cluster must fail all ownership checks there. The
-// list of nodes stored in the archive survives a token rotation, but is cleared by the restore.
+// Once a new cluster is bootstrapped from an archive, the old cluster can no longer claim that archive or
+// rotate its token there. The list of nodes stored in the archive survives a token rotation, but is cleared by
+// the bootstrap.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}

@@ -9,8 +9,13 @@
 // objects are downloaded in parallel and written to the database file. [Source.List] and [Source.Check] report
 // on an archive for operators.
 //
+//	Source: folders, newest first ─▶ Plan (pure) ─▶ Write, File ─▶ database
+//	        manifest, LIST           base, then     parallel GETs
+//	                                 the fewest segments
+//	        ─▶ List, Check: reports for operators
+//
 // The objects are stored in one folder per epoch. Each folder's manifest names its parent epoch and the branch
-// point, the parent's last transaction that the new epoch kept. A restore starts at the newest folder and
+// point, the last transaction to read from the parent's folder. A restore starts at the newest folder and
 // follows this chain of parents back to the newest suitable snapshot. It ignores a parent's objects that end
 // after the branch point, such as late uploads by a deposed primary.
 //
@@ -18,6 +23,9 @@
 // written once, at its offset, and its older versions are skipped. One goroutine selects the pages. Parallel
 // workers download, check and decompress them in chunks. This needs two bits of memory per page and about 3 MiB
 // per worker.
+//
+//	objects, newest first ─▶ prefetch ─▶ select pages ─▶ chunks ─▶ workers: GET, check,
+//	                                     (one goroutine)           uncompress, write
 //
 // Invariants:
 //   - Every object of a plan is read in full, even if none of its pages is needed, and must match its embedded

@@ -116,8 +116,8 @@ type Step struct {
 // Key returns the object's key in the store.
 func (s Step) Key() string { return s.Folder.Key(s.Segment) }
 
-// stepsUntil returns the segments and snapshots that end at or before target. It omits those that contain
-// commits which a later epoch discarded.
+// stepsUntil returns the segments and snapshots that end at or before target. It omits objects that extend past
+// the point where a later epoch branched off.
 func (c Chain) stepsUntil(target walstream.TXID) []Step {
 	var steps []Step
 	for i, f := range c {

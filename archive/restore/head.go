@@ -85,7 +85,8 @@ func (p *Plan) Manifest() layout.Epoch {
 	return p.chain[0].Manifest
 }
 
-// The head method converts p to a [Head], so that restore points from different archive stores can be compared.
+// The head method converts p to a [Head], so that restore points from different archive destinations can be
+// compared.
 //
 // The manifest is included only for a restore of the latest state. It makes the comparison penalize commits
 // lost in a failover, which are valid results for an explicit TXID or time.
@@ -122,8 +123,9 @@ func (s *Source) fingerprint(ctx context.Context, step Step) (Fingerprint, error
 		Size: step.Size, Trailer: fmt.Sprintf("%x", trailer)}, nil
 }
 
-// The Continues method detects whether a Litestream backup has been replaced. It takes fingerprints of files
-// that the backup had earlier. It returns true if the first of those files that still exists is unchanged.
+// The Continues method checks that a Litestream backup has not been replaced. It takes fingerprints of files
+// that the backup had earlier, as returned by [Trail.Head]. It returns true if the first of those files that
+// still exists is unchanged. It returns false if they have all been deleted.
 func (t *Trail) Continues(ctx context.Context, fingerprints []Fingerprint) (bool, error) {
 	for _, want := range fingerprints {
 		step := Step{&Folder{Folder: layout.Folder{Directory: want.Directory}},

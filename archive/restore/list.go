@@ -41,8 +41,8 @@ type ListedEpoch struct {
 	// OnChain means that a default restore may use this epoch. It is the newest epoch, or an earlier one whose
 	// history the newest epoch continues.
 	OnChain bool `json:"on_chain"`
-	// The number of this epoch's objects that contain commits which a later epoch discarded. It is counted only
-	// if OnChain is true.
+	// Beyond counts the objects that a default restore ignores because they extend past the point where a later
+	// epoch branched off. It is 0 unless OnChain is true.
 	Beyond    int              `json:"beyond"`
 	First     walstream.TXID   `json:"first"`    // lowest TXID in any segment, not counting snapshots; 0 if there is no segment
 	Last      walstream.TXID   `json:"last"`     // highest TXID in any segment or snapshot

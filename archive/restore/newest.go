@@ -16,8 +16,8 @@ type Place struct {
 	Open func(context.Context) (store.Store, error) // connects to the destination; called at most once per search
 }
 
-// Patience is a long timeout for [Newest]. Use it if giving up on a slow archive store could lose data, because
-// that store may have the newest commits. It allows for listing hundreds of thousands of objects.
+// Patience is a long timeout for [Newest]. Use it if giving up on a slow archive destination could lose data,
+// because that destination may have the newest commits. It allows for listing hundreds of thousands of objects.
 const Patience = 10 * time.Minute
 
 // ShortPatience is a short timeout for a slow archive destination when another one is available. It suits
@@ -32,8 +32,8 @@ var ErrNoResponse = errors.New("the destination does not respond")
 
 // Search queries several destinations concurrently, so that an unresponsive one cannot block the others.
 type Search struct {
-	// Timeout is how long to wait for the remaining archive stores once one store has found what the caller is
-	// looking for.
+	// Timeout is how long to wait for the remaining archive destinations once one of them has found what the
+	// caller is looking for.
 	Timeout time.Duration
 	// OnWait, if set, is called for each destination that has not responded after [NoticeAfter].
 	OnWait func(url string)
@@ -41,19 +41,19 @@ type Search struct {
 	OnTimeout func(url string)
 }
 
-// Newest searches several archive stores for the named database, and returns the newest state that can be
-// restored for target. Once one store has a match, the others get the given timeout to respond. See
+// Newest searches several archive destinations for the named database, and returns the newest state that can be
+// restored for target. Once one destination has a match, the others get the given timeout to respond. See
 // [Search.Newest] for details.
 func Newest(ctx context.Context, places []Place, name string, target Target,
 	timeout time.Duration) (best *Point, rest []error, err error) {
 	return Search{Timeout: timeout}.Newest(ctx, places, name, target)
 }
 
-// Newest searches several archive stores for the named database, and returns the newest state that can be
-// restored for target. States are ranked by [Head.Compare]. On a tie, the store listed first wins.
+// Newest searches several archive destinations for the named database, and returns the newest state that can be
+// restored for target. States are ranked by [Head.Compare]. On a tie, the destination listed first wins.
 //
-// If some stores fail or time out, their errors are returned in the slice. If all of them do, their errors are
-// returned in err instead.
+// If some destinations fail or time out, their errors are returned in the slice. If all of them do, their
+// errors are returned in err instead.
 func (s Search) Newest(ctx context.Context, places []Place, name string,
 	target Target) (best *Point, rest []error, err error) {
 	if len(places) == 1 && s.OnWait == nil {

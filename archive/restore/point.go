@@ -30,10 +30,11 @@ type Point struct {
 }
 
 // The Use method runs a download callback on this restore point. If the archive is damaged or unreadable, it
-// reports why to onFallback. It then retries with the newest restore point in the remaining archive stores.
+// reports why to onFallback. It then retries with the newest restore point in the remaining archive
+// destinations.
 //
-// A stalled download also causes such a retry, if another store is known to have a restore point. The stalled
-// store may be tried again later.
+// A stalled download also causes such a retry, if another destination is known to have a restore point. The
+// stalled destination may be tried again later.
 func (p *Point) Use(ctx context.Context, onFallback func(why error), read func(*Point) error) error {
 	for {
 		err := read(p.withStallLimit())
@@ -66,9 +67,9 @@ func (p *Point) newerThan(other *Point) bool {
 }
 
 // withStallLimit returns a copy of p whose download times out if it stalls, so that the caller can switch to
-// another archive store. If there is no alternative, it returns p itself.
+// another archive destination. If there is no alternative, it returns p itself.
 //
-// The timeout is longer if the alternative store has older data, because switching would lose commits.
+// The timeout is longer if the other destination has older data, because switching would lose commits.
 func (p *Point) withStallLimit() *Point {
 	if p.spare == nil {
 		return p

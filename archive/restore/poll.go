@@ -37,7 +37,7 @@ func (t *Trail) Poll(ctx context.Context) (head Head, complete time.Time, err er
 }
 
 // probeRequest builds a request that lets a store guess the file names of new segments instead of listing their
-// directory. The guesses start from the newest known segment, so t must have at least one.
+// directory. The guesses start from the newest uncompacted segment in t, so t must have at least one.
 func (t *tip) probeRequest() probe.Request {
 	folder, known := t.folder.Folder, t.folder.Objects
 	var longest walstream.TXID

@@ -33,7 +33,8 @@ type survey struct {
 }
 
 // The survey method lists the objects of every archived epoch. If an older epoch has a missing or damaged
-// manifest, the problem is recorded in the result instead of failing the call.
+// manifest, the problem is recorded in the result instead of failing the call. An epoch that was deleted
+// entirely and is no longer needed does not count as a problem.
 func (s *Source) survey(ctx context.Context) (*survey, error) {
 	chain, err := s.chain(ctx, 0)
 	if err != nil {

@@ -17,17 +17,17 @@ import (
 // Target specifies the point to which a database is restored. The zero value means the end of the archive. At
 // most one of TXID and Time may be set.
 //
-// Commits are archived in batches, and a restore can stop only at the end of a batch or at a snapshot. These
-// are the restore points.
+// Commits are archived in batches called segments. A restore can stop only at the end of a segment or at a
+// snapshot. These are the restore points.
 //
 // A TXID must be a restore point. A TXID between two of them yields [ErrBetween]. A TXID beyond the end of the
 // archive yields [ErrTooLate].
 //
 // A time normally selects the latest restore point at or before it. [Plan.Inexact] is set if that may omit
-// earlier commits. A time after the last commit selects the newest state.
+// earlier commits. A time for which the archive has lost or skipped commits yields ErrBetween.
 //
-// A time in the future yields ErrTooLate. A time for which the archive has lost or skipped commits yields
-// ErrBetween.
+// A time after the last commit selects the newest state. If that time is in the future, it yields ErrTooLate
+// instead.
 //
 // To get the nearest earlier restore point instead of either error, set [Target.Before].
 type Target struct {
@@ -135,7 +135,8 @@ func (f *Folder) ends(limit walstream.TXID) []Step {
 }
 
 // timeOf returns the time of the newest commit in an archived segment or snapshot. It takes the time from the
-// object's metadata if lsnode stored any, and otherwise from the LTX file header.
+// object's metadata if lsnode stored any, and otherwise from the LTX file header. A file's modification time
+// would not do, because copying changes it.
 func (s *Source) timeOf(ctx context.Context, step Step) (time.Time, error) {
 	if !step.Folder.Litestream() {
 		o, err := s.store.Stat(ctx, step.Key())

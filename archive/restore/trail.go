@@ -41,7 +41,8 @@ type Trail struct {
 }
 
 // The avoided type is a set of archive objects that a failed download suggests may be damaged. Restore plans
-// leave them out until a download succeeds.
+// leave them out. A successful download clears the set. Another replica update that finds damage replaces the
+// set.
 type avoided struct {
 	keys map[string]bool
 	why  error
