@@ -101,12 +101,12 @@ type zeros struct{}
 
 func (zeros) Read(p []byte) (int, error) { return len(p), nil }
 
-// Do is a fake SQL backend. It answers a cursor request with endless rows. Otherwise the request's transaction
-// ID and contents select the behavior:
-//   - The ID "slow" blocks the request.
-//   - The ID "rotate" rotates the cluster token.
+// Do is a fake SQL backend. It answers a cursor request with endless rows. Otherwise the behavior depends on
+// the request's contents and on its baton, the handle of its transaction:
+//   - The baton "slow" blocks the request.
+//   - The baton "rotate" rotates the cluster token.
 //   - A non-empty request counts as closing the transaction, and is reported on n.closed.
-//   - An empty request leaves the transaction open and appends "+" to its ID.
+//   - An empty request leaves the transaction open and appends "+" to its baton.
 func (n *rotatingNode) Do(ctx context.Context, q SQLRequest) (SQLAnswer, error) {
 	p, err := q.Form.Read(q.Pipeline)
 	switch {
@@ -216,8 +216,8 @@ func TestRevocationSparesOtherTokens(t *testing.T) {
 	}
 }
 
-// Rotating the cluster token rolls back an SQL transaction that was opened with the old token. A transaction's
-// ID changes with every request, so the rollback must use the latest ID.
+// Rotating the cluster token rolls back an SQL transaction that was opened with the old token. Each response
+// gives the transaction a new handle, called a baton, so the rollback must use the latest one.
 func TestRevokedTokenRollsBackTransaction(t *testing.T) {
 	n := newRotatingNode(t, 0)
 	c := &Client{Address: n.address, Token: testToken}

@@ -50,8 +50,8 @@ type SQLAnswer struct {
 	// Rows is set instead of Body if the response is streamed; see [SQLRequest.Stream]. The caller must close
 	// it.
 	Rows io.ReadCloser
-	// At is the database position that the response reflects, or zero if unknown. The client can send it with a
-	// later request to avoid reading older data.
+	// At is the database position that the response reflects, or zero if unknown. The client receives it as a
+	// bookmark, which it can send with a later request to avoid reading older data.
 	At walstream.Position
 
 	// Continued is the baton that the request used up, if any. A baton is the single-use handle with which a

@@ -50,8 +50,9 @@ func (s *Server) doSQL(ctx context.Context, q SQLRequest, valid func() bool) (_ 
 
 // watchTransaction arranges for an open SQL transaction to be rolled back if the client's token is revoked.
 //
-// The client can prevent the rollback by continuing the transaction with a valid token, through any node. Doing
-// so gives the transaction a new ID, so the rollback no longer finds it.
+// The rollback identifies the transaction by its baton, a single-use handle. The client can prevent the
+// rollback by continuing the transaction with a valid token, through any node. Doing so replaces the baton, so
+// the rollback no longer finds the transaction.
 func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() bool) {
 	baton := resp.Open
 	// Keep only the fields that a later rollback needs. It must name the same database and write permission as
@@ -70,8 +71,8 @@ func (s *Server) watchTransaction(q SQLRequest, resp SQLAnswer, valid func() boo
 	})
 }
 
-// forgetTransaction undoes watchTransaction for the SQL transaction with the given ID, so that revoking the
-// client's token no longer triggers a rollback. It ignores an unknown ID.
+// forgetTransaction undoes watchTransaction, so that revoking the client's token no longer rolls back an open
+// SQL transaction. The baton is the transaction's handle. An unknown baton is ignored.
 func (s *Server) forgetTransaction(baton string) {
 	if stop, found := s.transactions.LoadAndDelete(baton); found {
 		stop.(func())()

@@ -120,7 +120,7 @@ type Database struct {
 	WALBytes   int64  `json:"wal_bytes"`
 	SizeBytes  int64  `json:"size_bytes"` // database size as of the last logged transaction
 	// Quarantined is the number of this database's commits that the cluster lost in a failover, but that this
-	// node has set aside for manual recovery.
+	// node has saved in its quarantine directory for manual recovery.
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
@@ -164,11 +164,11 @@ const (
 type Guard struct {
 	State GuardState `json:"state"`
 	PID   int        `json:"pid"` // 0 if no guard is running
-	// Restarts counts how often the watchdog process has exited unexpectedly or failed to start.
+	// Restarts counts how often the guard process has exited unexpectedly or failed to start.
 	Restarts int    `json:"restarts"`
-	Error    string `json:"error"` // why the watchdog process is not running, if State is GuardAbsent
-	// Late counts how often the node's watchdog process made the databases read-only too late, when another
-	// node may already have been accepting writes. The count survives restarts. LateMS is the worst delay in
+	Error    string `json:"error"` // why the guard process is not running, if State is GuardAbsent
+	// Late counts how often the node's guard process made the databases read-only too late, when another node
+	// may already have been accepting writes. The count survives restarts. LateMS is the worst delay in
 	// milliseconds, and LateAt is the time of the last occurrence in RFC 3339 format.
 	Late   int     `json:"late,omitempty"`
 	LateMS float64 `json:"late_ms,omitempty"`
@@ -253,11 +253,11 @@ const (
 	// VoteUnneeded means that the archive's object store is configured to break ties between two hosts, but is
 	// not used for that. The cluster has three or more voting hosts and needs no tiebreaker.
 	VoteUnneeded VoteState = "unneeded"
-	// VoteReady means that the archive is standing by as the third voter of a two-host cluster. Its vote
-	// becomes necessary if one host fails.
+	// VoteReady means that the archive is the third voter of a two-host cluster, and that this node is not
+	// currently relying on its vote.
 	VoteReady VoteState = "ready"
-	// VoteNeeded means that the primary of a two-host cluster has a quorum only because the archive's object
-	// store acts as a third voter. Typically the second host is down. Only the primary reports this state.
+	// VoteNeeded means that the primary of a two-host cluster is using the archive as a third voter to keep its
+	// quorum. Typically the second host is down. Only the primary reports this state.
 	VoteNeeded      VoteState = "needed"
 	VoteUnreachable VoteState = "unreachable" // the archive is a voter, but is unreachable
 )

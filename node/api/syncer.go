@@ -49,8 +49,8 @@ func (s *Syncer) Close() error {
 // Sync blocks until everything committed to the database before the call is durable on a quorum. It returns the
 // errors of [Client.Sync], or ctx.Err().
 //
-// If a failover may have happened during the call, those commits may be lost, and Sync returns an [*Error] with
-// code 504.
+// Sync also returns an [*Error] with code 504 if the node may have lost and regained the primary role during
+// the call. The commits may then have been lost in a failover.
 func (s *Syncer) Sync(ctx context.Context) (Synced, error) {
 	start := time.Now()
 	for range maxSyncAttempts {

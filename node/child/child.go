@@ -87,7 +87,7 @@ func New(config Config) *Child {
 func (c *Child) Want(life Life) { c.set(func() { c.wanted = life }) }
 
 // Lives returns the value passed to [Child.Want] that caused the running application to start. It returns the
-// zero value if the application is not running or is about to be stopped.
+// zero value if the application is not running, or if Want or Restart has asked it to stop.
 func (c *Child) Lives() Life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -303,9 +303,8 @@ type process struct {
 }
 
 // gateScript is a shell wrapper that holds back the application's command until the node writes a line to
-// descriptor 3. The node first tells its watchdog process about the new process group, so that the watchdog can
-// kill the application if the node dies. If the node dies before that, the script exits without running the
-// command.
+// descriptor 3. The node first tells its guard process about the new process group, so that the guard can kill
+// the application if the node dies. If the node dies before that, the script exits without running the command.
 const gateScript = `read -r _ <&3 && exec 3<&- && exec /bin/sh -c "$1"`
 
 // start starts the application's shell in a new process group. The shell does not run the command until

@@ -202,8 +202,8 @@ func TestSignalsArePassedOn(t *testing.T) {
 }
 
 // The application is launched through a shell that waits for the node's go-ahead. If the node dies before
-// giving it, the application must not start. The node's watchdog may not know about the new process yet, so
-// nothing would kill it.
+// giving it, the application must not start. The node's guard process may not know about the application yet,
+// so nothing would kill it.
 func TestBeginsOnceItsGroupIsKnown(t *testing.T) {
 	p, err := start(Program{Command: "echo begun >> " + filepath.Join(t.TempDir(), "notes")}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -61,11 +61,11 @@ type archiveFlags struct {
 }
 
 // find locates databases in an archive. Its string argument is a URL, the name of a database in --archive, or
-// "" for all databases in --archive. If --archive lists several stores, find picks the one that can restore
-// each database furthest.
+// "" for all databases in --archive. If --archive lists several destinations, find picks the one with each
+// database's newest restore point for target.
 //
-// A two-host cluster may keep its latest commits in a separate log in the archive. The result covers those
-// commits too, except in client-only builds.
+// An archive that is the third voter of a two-host cluster may hold the latest commits in a separate log. The
+// result covers those commits too, except in client-only builds.
 //
 // Set inspect to examine the archive rather than restore from it. The result then includes databases that
 // cannot be restored, and ignores the separate log.

@@ -106,7 +106,8 @@ func (c *drillCmd) trigger(ctx context.Context, a *app, client *api.Client, befo
 }
 
 // watchers returns clients for the nodes that "lsnode drill" polls to observe the failover that it triggers.
-// The local node comes first, unless the drill is about to kill it. The other reachable followers come next.
+// The node that the command is connected to comes first, unless the drill is about to kill it. The other
+// reachable nodes come next, except for the primary.
 func (c *drillCmd) watchers(ctx context.Context, local *api.Client, st api.Status) (all []*api.Client) {
 	if !c.Kill || st.Node != st.Primary {
 		all = append(all, local)

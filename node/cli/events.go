@@ -64,7 +64,7 @@ func (c *eventsCmd) Run(a *app) error {
 // one connection, and must call received() for each event. When the connection ends, followStream reconnects.
 //
 // It gives up with an error if the node rejects the request or the output cannot be written. It also gives up
-// if the very first connection fails before any event arrives.
+// if the very first connection fails before any event arrives, unless the error is io.EOF.
 func (a *app) followStream(f *localFlags, what string, stream func(received func()) error) error {
 	lost, receivedAny := false, false
 	for first := true; ; first = false {

@@ -20,7 +20,7 @@ type installation struct {
 	dataDir     string // the data directory, unless the configuration file names another
 }
 
-// Paths that the lsnode OS package and the container image use.
+// Paths that the lsnode OS package uses. The container image uses the same data directory.
 const (
 	serviceData   = "/var/lib/lsnode"
 	serviceConfig = "/etc/lsnode/lsnode.yml"

@@ -54,8 +54,8 @@ func resolveLocation(ctx context.Context, raw string, options open.Options) (*ar
 			return nil, err
 		}
 		held := false
-		// A new database may have no backups yet. A two-host cluster can also keep recent commits in a separate
-		// log in the archive, so look for the database there.
+		// A new database may not have been archived yet. An archive that is the third voter of a two-host
+		// cluster also keeps recent commits in a separate log, so look for the database there.
 		if len(epochs) == 0 {
 			if held, err = (voted{}).Holds(ctx, p.store, name); err != nil {
 				return nil, err

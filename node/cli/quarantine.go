@@ -31,8 +31,8 @@ type quarantineFlags struct {
 	DataDir string `help:"Data directory of the local node. Default: the one in /etc/lsnode/lsnode.yml, or /var/lib/lsnode." placeholder:"DIR"`
 }
 
-// AfterApply is a kong hook that fills in a default for --data-dir: the data directory of this host's lsnode
-// system service, if there is one.
+// AfterApply is a kong hook that fills in a default for --data-dir: the data directory of the node that is
+// installed on this host, if there is one.
 func (f *quarantineFlags) AfterApply(a *app) error {
 	f.DataDir = cmp.Or(f.DataDir, a.installedDataDir())
 	return nil
@@ -100,7 +100,7 @@ func txidOf(position string) string {
 	return strconv.FormatUint(uint64(pos.TXID), 10)
 }
 
-// describeCommits formats the number of commits that a node set aside after a failover discarded them. An
+// describeCommits formats the number of commits that a node quarantined after a failover discarded them. An
 // example is "5 (2 not captured)", which means that two of the five never reached lsnode's transaction log.
 func describeCommits(e node.Kept) string {
 	text := strconv.FormatUint(e.Commits(), 10)
