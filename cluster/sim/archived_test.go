@@ -142,8 +142,8 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	return err
 }
 
-// The archive method simulates a backup of the given cluster's acknowledged commits. It does nothing unless the
-// cluster owns the archive and its current primary has acknowledged a commit.
+// The archive method copies the given cluster's acknowledged commits to the simulated archive. It does nothing
+// if the cluster fails its ownership check, or if its current primary has not acknowledged a commit yet.
 func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {

@@ -54,7 +54,7 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 }
 
 // The replace method sometimes erases a host that was just removed from the voters, to simulate new hardware.
-// It is active only in the tests of two-host clusters, which set w.archiveNode.
+// It is active only in simulations in which the archive can be a voter.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++

@@ -51,9 +51,9 @@ type levelRules struct {
 	// lowerStarting injects a bug: just after a restart, a voter erases its note on disk that it has granted
 	// long leases. If it restarts again, it does not wait long enough for those leases to expire.
 	lowerStarting bool
-	// guardMargin injects a bug: the watchdog that stops writers after a lease expires can act too late. Its
-	// grace period scales with the node's latest lease setting, although the expiring lease may have been
-	// shorter.
+	// guardMargin injects a bug: the guard process, which stops writers after a lease expires, can act too
+	// late. Its grace period scales with the node's latest lease setting, although the expiring lease may have
+	// been shorter.
 	guardMargin bool
 	// archiveFollows injects a bug into two-host clusters, where the primary renews its lease by writing to the
 	// archive. Both hosts must assume the same fixed duration for that lease. With the bug, each uses its own

@@ -37,8 +37,8 @@ type levelNode struct {
 	writing *levelRecord
 	// waitEnd is the time, on the node's clock, by which all leases from before its last restart have expired.
 	waitEnd time.Duration
-	// heldLong is when the last extended lease that this voter granted expires, on the node's clock. A lease is
-	// extended if the primary asked for more than this node's configured duration.
+	// heldLong is when the last long lease that this voter granted expires, on the node's clock. A lease is
+	// long if the granted duration exceeds this node's configured duration.
 	heldLong time.Duration
 	levelPrimary
 

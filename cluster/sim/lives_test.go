@@ -37,8 +37,8 @@ func (c *lifeCounts) add(d lifeCounts) {
 	c.rotated += d.rotated
 }
 
-// TestOneArchiveOneLife checks that only the newest of several clusters may write to their shared archive. It
-// repeatedly restores a new cluster from the archive while the earlier ones are unreachable but still running.
+// TestOneArchiveOneLife checks that only the newest of several clusters can own their shared archive. It
+// repeatedly restores a new cluster from the archive while the earlier ones keep running unnoticed.
 //
 // Meanwhile the clusters fail over, add members, rotate tokens and undergo "lsnode recover". A restore must
 // yield an unbroken chain of commits, and no failover may lose an acknowledged commit.

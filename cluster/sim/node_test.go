@@ -55,11 +55,11 @@ type node struct {
 	settled uint64
 
 	primary
-	// writableUntil is how long the database stays writable after this node stops acting as primary, as a time
-	// on the node's clock.
+	// writableUntil is the time, on the node's clock, until which the database stays writable after this node
+	// stops acting as primary.
 	//
-	// After a crash, it is the lease's expiry time. When a sole voter steps down, it is infinite, because no
-	// other node can take over.
+	// After a crash, it is at most the lease's expiry time. When a sole voter steps down, it is infinite,
+	// because no other node can take over.
 	writableUntil time.Duration
 }
 
@@ -125,7 +125,7 @@ func (n *node) start() {
 // crash stops the node and discards its unsynced data.
 //
 // A crashed primary's application can keep writing until the lease expires. In some crashes, chosen at random,
-// a watchdog process stops it sooner and tells the voters that writes have ended.
+// the simulated guard process stops the application sooner and tells the voters that writes have ended.
 func (n *node) crash() {
 	n.up = false
 	n.log = n.log[:n.durable]

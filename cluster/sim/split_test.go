@@ -26,7 +26,8 @@ type split struct {
 	counts *recoveryCounts
 
 	// The old field is the cluster of hosts that "lsnode recover" removed. The recovered field is the cluster
-	// that the command created. Each becomes nil when its cluster ceases to exist.
+	// that the latest run of the command created. Each becomes nil when it joins the other. A second recovery
+	// also sets old to nil.
 	old, recovered *side
 	// mistake is true if this simulation runs "lsnode recover" unnecessarily, while the original cluster still
 	// has a working primary.
@@ -155,8 +156,8 @@ func (s *split) elect(x *side) {
 			if reachable {
 				floor = r.state.Epoch
 			}
-		// The removed hosts run an older version, which cannot understand a peer's reply that they were
-		// removed. Their election makes no progress until the new cluster tells them to rejoin.
+		// The hosts that "lsnode recover" removed run an older version here, which does not detect the removal
+		// by itself. Their election makes no progress until the new cluster tells them to rejoin.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):

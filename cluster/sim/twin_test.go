@@ -195,7 +195,8 @@ func (w *world) split() {
 }
 
 // TestSecondBodyIsRefused checks that a clone of a running node neither votes nor grants leases. A third node
-// can always reach both the original and the clone, so the duplicate is detectable.
+// can always reach both the original and the clone, so the duplicate is detectable. The check ends when the
+// original restarts.
 func TestSecondBodyIsRefused(t *testing.T) {
 	t.Parallel()
 	try := func(r rules, n int) (violation string, total counts) {
