@@ -54,8 +54,8 @@ func (r *bootstrapRestore) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A new database may have no backup yet. In a two-host cluster its commits may still be in the archive's
-	// voter log, so take database names from there too.
+	// A new database may not be archived yet. A two-host cluster may still have stored its commits in the
+	// archive voter, so take database names from there too.
 	held, err := voterlog.Databases(ctx, r.sources)
 	if err != nil {
 		return err
@@ -163,8 +163,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 			"epoch", newest)
 		return nil
 	}
-	// The database's backups were removed from the archive. An archive that acts as a voter may still hold the
-	// last few commits, but they are not enough for a restore. Skip the database.
+	// The database was removed from the archive. The archive voter, which stores recent commits separately,
+	// still has the last few. They are not enough for a restore, so skip the database.
 	if errors.Is(err, restore.ErrNoDatabase) {
 		r.bootstrap.Shared.Logger.Warn("the archive voter holds the last commits of a database that is not in the archive",
 			"database", name)
@@ -173,8 +173,8 @@ func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error 
 	if err != nil {
 		return err
 	}
-	// The restore may include commits that a two-host cluster stored outside the backups, so its epoch can be
-	// higher than that of any backup.
+	// The restore may include recent commits that only the archive voter has. Their epoch can be higher than
+	// that of any archived commit.
 	r.epoch = max(r.epoch, p.Position.Epoch)
 	file, err := d.PathOccupant(ctx)
 	if err != nil {

@@ -3,8 +3,8 @@
 //   - [Archives] opens the destinations. On the primary it creates the archivers and maintains each
 //     destination's owner record, which proves that the destination belongs to this cluster. On every node it
 //     finds restore points and reports the archive's status.
-//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. It first checks that
-//     the cluster that wrote the archive is no longer running. The flag --adopt-archive skips that check.
+//   - [Bootstrap] starts a one-node cluster, either empty or restored from the archive. It first checks that no
+//     member of the cluster that wrote the archive responds. The flag --adopt-archive skips that check.
 //   - [Rollbacks] restores an earlier state of a database from the archive and writes it over the current state
 //     as one transaction.
 //

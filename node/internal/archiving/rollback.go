@@ -35,8 +35,9 @@ const (
 	// rollbackHoldTimeout limits how long a rollback blocks writers while it records a restore point for
 	// undoing the rollback. It is short because an application's busy timeout may be only one second.
 	rollbackHoldTimeout = 500 * time.Millisecond
-	// rollbackAttempts is the maximum number of attempts at a rollback. An attempt that exceeds
-	// rollbackHoldTimeout is abandoned to unblock writers, and then repeated.
+	// rollbackAttempts is the maximum number of attempts at a rollback. Each attempt first records a restore
+	// point for undoing the rollback. If that step exceeds rollbackHoldTimeout, the attempt is abandoned to
+	// unblock writers, and then repeated.
 	rollbackAttempts = 5
 	// rollbackArchiveTimeout limits how long a completed rollback waits for the archive to receive the
 	// pre-rollback state.

@@ -71,8 +71,8 @@ func (r *TestRestoreRunner) Close() {
 	r.work.Wait()
 }
 
-// Poll checks that a backup is usable by restoring it in the background. The caller repeats the call until the
-// response is marked done.
+// Poll runs a test restore in the background, to check that a database can be restored from the archive. The
+// caller repeats the call until the response is marked done.
 //
 // Only one restore runs at a time, and each call waits at most testRestoreRequestTimeout.
 func (r *TestRestoreRunner) Poll(ctx context.Context, q TestRestoreRequest) TestRestoreResponse {

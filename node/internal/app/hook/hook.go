@@ -125,8 +125,8 @@ func (r *Runner) next() (Event, bool) {
 
 // Run runs the queued hooks until ctx is done and the queue is empty.
 //
-// [Config.TimeLeft] limits how long hooks may delay a shutdown. A demote hook that does not finish in time runs
-// at the next start, provided that [Config.Marker] is set.
+// [Config.TimeLeft] limits how long hooks may delay a shutdown. A demote hook that this limit cuts off runs at
+// the next start, provided that [Config.Marker] is set.
 func (r *Runner) Run(ctx context.Context) {
 	if r == nil {
 		return
@@ -180,8 +180,7 @@ func (r *Runner) runHook(ctx context.Context, e Event) {
 		}
 	}
 	if e.Kind == Demote && ctx.Err() == nil {
-		// The user's command for losing the primary role has run without being interrupted, so the next start
-		// need not repeat it.
+		// No shutdown has interrupted the demote hook, so the next start need not repeat it.
 		r.setMarker(false)
 	}
 }

@@ -138,8 +138,8 @@ func TestTimeout(t *testing.T) {
 	}
 }
 
-// A user's hook command that hangs cannot delay shutdown indefinitely. If the hook for losing the primary role
-// is skipped as a result, it is queued again when the node restarts.
+// A hook that hangs cannot delay shutdown indefinitely. If the demote hook is skipped as a result, it is queued
+// again when the node restarts.
 func TestStopInTime(t *testing.T) {
 	t.Parallel()
 	marker := filepath.Join(t.TempDir(), "marker")

@@ -2,11 +2,11 @@
 // The typical use is a database migration before a new release of an application starts.
 //
 // Each host calls "lsnode once", and [Run] chooses one of four actions for the request:
-//   - Wait and decide again. This happens if there is no primary, if another host is to run the command, or if
-//     a different "lsnode once" command is using the same databases.
-//   - On the primary, record the databases' positions and have the "lsnode once" process run the command.
-//   - If the command has succeeded, wait until the local replicas have its changes.
-//   - Fail, if the command failed or was interrupted.
+//
+//	lsnode once ─▶ Run ─▶ decide ─┬▶ wait     no primary, another task, or running on another host
+//	 (each host)     ▲            ├▶ begin ─▶ bookmarks, state.BeginTask ─▶ the command, on the primary's host
+//	                 └─ changes ──┼▶ done ──▶ wait until the local replicas have its changes
+//	                              └▶ fail     it failed or was interrupted
 //
 // Each command is recorded as a task in the cluster state ([state.Task]), so any quorum knows what has run. An
 // attempt to run it belongs to one primary's term. When the term ends, the attempt counts as interrupted and

@@ -53,8 +53,9 @@ func (m fingerprint) equal(now fingerprint) bool {
 		func(was, is string) bool { return contentOf(was) == contentOf(is) })
 }
 
-// The bookmarks method returns the ID of each database's last commit, once that commit is durable on a quorum.
-// A database that does not exist gets "". If no databases are given, it covers all of them.
+// The bookmarks method returns a bookmark for each database, once its commits are durable on a quorum. A
+// bookmark is a string that identifies the last commit. A database that does not exist gets "". If no databases
+// are given, the method covers all of them.
 func (r *attempt) bookmarks(ctx context.Context, databases []string) (map[string]string, error) {
 	if len(databases) == 0 {
 		databases = r.h.Databases()

@@ -57,7 +57,8 @@ type Host interface {
 //
 // Run blocks while the command runs. If ctx is done first, the command counts as interrupted.
 //
-// A failure of the command is not an error of Run. An error means that the call itself could not be served.
+// A failure of the command is not an error of Run. An error means that the call itself could not be served. If
+// the cluster refuses the call, the error wraps [api.ErrRefused].
 func Run(ctx context.Context, h Host, req api.Once, report func(api.OnceStep) error) error {
 	first, _ := h.State().Task(req.ID)
 	seen, last := first.Attempt, ""
@@ -293,8 +294,8 @@ func permanentError(ctx context.Context, err error) error {
 // End records the exit status of a command that "lsnode once" ran on this host. Success is recorded only after
 // the command's changes are durable on a quorum.
 //
-// On success, End returns the ID of each database's last commit, or nil if there are more than
-// state.MaxTaskDatabases databases.
+// On success, End returns each database's bookmark, a string that identifies its last commit. The result is nil
+// if there are more than state.MaxTaskDatabases databases.
 func End(ctx context.Context, h Host, e api.OnceEnd) (map[string]string, error) {
 	t, ok := h.State().Task(e.ID)
 	if !ok || t.Attempt != e.Attempt || !h.State().TaskRuns(t) {

@@ -27,8 +27,8 @@ const (
 // Reclaimer lets a restarted node ask for the primary role that it gave up at shutdown. The node needs that
 // role if only its host has the application's newest migration.
 type Reclaimer interface {
-	// Successor returns the epoch of the primary that took over when this node last shut down. It returns 0 if
-	// there is no such record, or if Reclaim has been called.
+	// Successor returns the epoch of the primary to which this node most recently handed its role at a
+	// shutdown. It returns 0 if no such handover is recorded, or if Reclaim has been called.
 	Successor() (epoch uint64)
 	// Eligible reports whether this node is a voter that accepts the primary role.
 	Eligible() bool
