@@ -128,7 +128,7 @@ func (v *Archive) Drop(ctx context.Context, id string) error {
 }
 
 // listVoterObjects lists the objects that the archive stores in its role as the voter with the given ID. The
-// object that holds the vote itself is not included.
+// voter's record, which is the main object with its state, is not included.
 func listVoterObjects(ctx context.Context, st store.Store, id string) (keys []string, err error) {
 	for o, err := range st.List(ctx, archivevoter.Folder(id), "", false) {
 		if err != nil {

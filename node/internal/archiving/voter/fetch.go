@@ -22,10 +22,10 @@ import (
 )
 
 // Fetch advances a database to the target position, using recent commits that a previous primary stored in the
-// archive.
+// archive voter.
 //
-// If those commits do not reach back far enough, or if *repair is true, Fetch first rebuilds the replica with
-// the help of the backups. It then sets *repair to false.
+// If those commits do not continue from this node's position, or if *repair is true, Fetch first rebuilds the
+// replica with the help of the archived database. It then sets *repair to false.
 func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{

@@ -15,7 +15,7 @@ import (
 )
 
 // errNotOpen means that a new primary is not ready to upload a full copy of a database. It must first open the
-// database and check for an existing backup, which would make the copy unnecessary.
+// database and check how much of it is archived, because the copy may be unnecessary.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

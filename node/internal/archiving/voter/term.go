@@ -31,16 +31,16 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart chooses the position from which the primary copies its log to the archive while the archive acts as
-// a voter. Normally that is where the backups end.
+// tailStart chooses the position from which the primary copies its log to the archive voter. Normally that is
+// the last archived position.
 //
-// If another host lags behind the backups, the copy starts at that host's position where possible, so that the
-// host can catch up from it.
+// If another host is further behind, the copy starts at that host's position where possible, so that the host
+// can catch up from it.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// Backups omit the log records that only start a new epoch. Move the start position back over those
-	// records, so that they are copied too.
+	// Log records that only start a new epoch are not archived. Move the start position back over those
+	// records, so that the archive voter gets them too.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -155,13 +155,13 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 // that acts as the cluster's third voter.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes uploaded log chunks that are no longer needed. Its argument lists the chunks still in use. It
-// works in the background, at most once per sweepInterval for a given voter.
+// sweep deletes uploaded objects that the archive voter no longer needs. Its argument lists the commits still
+// in use. It works in the background, at most once per sweepInterval for a given voter.
 //
-// A chunk is deleted only after two consecutive sweeps have found it unused. That gives a running restore time
-// to read it.
+// An object is deleted only after two consecutive sweeps have found it unused. That gives a running restore
+// time to read it.
 //
-// The rule also protects a new primary's uploads: a deposed primary loses its lease before it can sweep twice.
+// The rule also protects a new primary's uploads: a deposed primary's term ends before it can sweep twice.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -232,11 +232,11 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare does the slow part of storing new commits in the archive: it reads them from the log and uploads the
-// large ones. It returns an error for each database that has failed or is still in progress.
+// prepare does the slow part of storing new commits in the archive voter: it reads them from the log and
+// uploads the large ones. It returns an error for each database that has failed or is still in progress.
 //
-// Once one database is done, the others get at most batchDelay, so that a slow upload does not hold up the
-// rest. Unfinished uploads continue in the background for a later call.
+// Once one database has succeeded, the others get at most batchDelay, so that a slow upload does not hold up
+// the rest. Unfinished uploads continue in the background for a later call.
 func (h *termState) prepare(ctx context.Context, names []string) (notReady map[string]error) {
 	type result struct {
 		db  string

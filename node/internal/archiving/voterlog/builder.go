@@ -29,8 +29,8 @@ type Config struct {
 	Log Log
 	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns the position after which to start copying a database's log. The backups must cover
-	// everything up to that position. If there is no such position in the log, From returns zero, and the full
+	// From returns the position after which to start copying a database's log. The archive must have every
+	// commit up to that position. If there is no such position in the log, From returns zero, and the full
 	// database is uploaded.
 	From func(db string) walstream.Position
 	// Snapshot returns the full database as one transaction that writes every page. The implementation must
@@ -50,20 +50,20 @@ type Config struct {
 // Size limits for the log records that a two-host cluster stores in the archive to reach a quorum.
 const (
 	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
-	// chunks can be embedded in the index of chunks, which saves an upload.
+	// chunks can be embedded in the object that holds the archive voter's state, which saves an upload.
 	maxInline = 32 << 10
 	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the bytes of log records that are embedded in the index of chunks, across all
-	// databases. Beyond it, all but tiny chunks are uploaded separately.
+	// maxTotalInline limits the bytes of log records that are embedded in the object that holds the archive
+	// voter's state. The limit covers all databases. Beyond it, all but tiny chunks are uploaded separately.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
 	// maxRetainedParts is the number of log chunks per database above which old chunks are dropped. A chunk is
-	// always kept until a backup covers it.
+	// kept until its commits are archived.
 	maxRetainedParts = 100
 	// maxRetainedBytes is the total size of a database's uploaded log chunks above which old chunks are
-	// dropped. A chunk is always kept until a backup covers it.
+	// dropped. A chunk is kept until its commits are archived.
 	maxRetainedBytes = 64 << 20
 )
 
@@ -95,8 +95,8 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID under which the archive votes in the cluster.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare gets a database's new, durable log records ready to be stored in the archive, and uploads the large
-// ones. The last argument lists the records that are already stored.
+// Prepare gets a database's new, durable log records ready to be stored in the archive voter, and uploads the
+// large ones. The last argument lists the records that are already stored.
 //
 // The work is tied to the primary's term, and continues if ctx is canceled. Canceling ctx only aborts the wait
 // for a concurrent call.
@@ -169,7 +169,7 @@ func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Ta
 }
 
 // trim drops a database's oldest log chunks to stay within maxRetainedParts and maxRetainedBytes. It keeps
-// every chunk that is not backed up yet, and never splits a transaction.
+// every chunk that is not archived yet, and never splits a transaction.
 func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	archived := m.cfg.Archived(db)
 	done, size := 0, int64(0)
@@ -291,9 +291,10 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 
 // Unneeded filters a list of object keys down to those that can be deleted. It protects:
 //   - log chunks that the second argument refers to
-//   - log chunks that [Builder.Prepare] has uploaded or may be uploading
+//   - log chunks that the Builder has prepared and still retains
+//   - all objects of a database whose [Builder.Prepare] is in progress
 //   - the decryption key for restores
-//   - the state objects of package archivevoter
+//   - the pieces of an oversized voter state, which package archivevoter manages
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject

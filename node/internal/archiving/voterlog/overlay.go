@@ -19,13 +19,13 @@ import (
 
 // Overlay is a view of an archive's store with extra segment files added. It is safe for concurrent use.
 //
-// A two-host cluster can store its latest commits in a format that the restore code cannot read. Overlay
-// converts them to temporary local files and presents those as ordinary backups.
+// A two-host cluster can store its latest commits in the archive voter, in a format that the restore code
+// cannot read. Overlay converts them to temporary local files and presents those as ordinary archive segments.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// virtualDir is a made-up directory that lets a restore find a database that has no backups yet. It is ""
-	// if the database has backups.
+	// virtualDir is the key prefix of a made-up directory that lets a restore find a database that is not
+	// archived yet. It is "" if the archive has the database.
 	virtualDir string
 }
 
@@ -36,11 +36,11 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail converts the commits after the given position into local backup files. A zero position means that
-// there is no earlier backup, so the first file is a snapshot.
+// addTail converts the commits after the given position into local archive segments. A zero position means that
+// the archive lacks the database, so the first segment is a snapshot.
 //
-// Each batch that the primary stored gets its own file. Any position that a client was told is durable can
-// therefore be restored.
+// Each batch of commits that the primary stored gets its own segment, so the end of every batch is a restore
+// point.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -114,10 +114,10 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns the metadata of the backup directory to which the overlay adds its files. Normally that is
+// manifest returns the metadata of the archive directory to which the overlay adds its files. Normally that is
 // the directory of the database's newest epoch.
 //
-// If the database has no backups, the position is zero, and the overlay simulates a directory.
+// If the archive lacks the database, the position is zero, and the overlay simulates a directory.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {

@@ -16,20 +16,20 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Restorer lets a restore include recent commits that the regular archive lacks.
+// Restorer lets a restore include recent commits that are not archived yet.
 //
-// A cluster of two hosts can use the archive's object store as a third voter. While one host is down, the
-// primary writes its commits to a separate area of that store before they are archived. Restorer reads them
-// from there.
+// A cluster of two hosts can use the archive's object store as a third voter, called the archive voter. While
+// one host is down, the primary writes its commits to a separate area of that store before they are archived.
+// Restorer reads them from there.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called if a restore finds commits newer than the last backup but cannot use them, because they do
-	// not continue from that backup.
+	// Warn is called if a restore finds unarchived commits but cannot use them, because they do not continue
+	// from the last archived commit.
 	Warn func(error)
 }
 
-// The Places method applies [Restorer.Open] to each archive destination, so that a restore includes commits
-// that are newer than the last backup.
+// The Places method applies [Restorer.Open] to each archive destination, so that a restore includes recent
+// commits that only the archive voter has.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -44,15 +44,15 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether the store has a log of the database's recent commits in addition to any backups. The
-// logged commits are not necessarily newer than the backups.
+// Holds reports whether the store has recent commits of the database that it received as the cluster's third
+// voter. Those commits may have been archived since.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of an archive in which commits newer than the database's last backup appear as ordinary
-// backup files. A two-host cluster can store such commits there to reach a quorum.
+// Open returns a view of an archive in which the database's unarchived commits appear as ordinary archive
+// segments. A two-host cluster stores such commits in the archive voter to reach a quorum.
 //
 // If it finds no usable commits, Open returns the store unchanged.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
@@ -91,11 +91,13 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 	return s, nil
 }
 
-// errDiscontinuous means that a log of recent commits does not continue from the database's last backup.
+// errDiscontinuous means that the archive voter's recent commits do not continue from the database's last
+// archived commit.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases for which an archive destination holds a log of recent
-// commits. Such a database may have no backup yet. Destinations that cannot be opened are skipped.
+// Databases returns the sorted names of the databases for which the archive voter holds recent commits. Such a
+// database may not be archived yet. All given archive destinations are searched, except those that cannot be
+// opened.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)

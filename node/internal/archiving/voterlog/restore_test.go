@@ -188,8 +188,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// If commits are missing from the middle of the stored history, a restore stops before the gap. It warns about
-// the more recent commits that it cannot use.
+// If the archive voter's recent commits do not continue from the end of the archive, a restore ignores them and
+// reports a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")
