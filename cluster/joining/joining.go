@@ -19,8 +19,8 @@ import (
 const (
 	methodGreet        = "cluster.greet"        // sent at startup to ask whether another process uses the sender's ID
 	methodKnowsWitness = "cluster.knowsWitness" // succeeds if the node's version supports witnesses
-	// methodLived asks a node whether its cluster has had a primary ever since a given time. A yes shows that
-	// running "lsnode recover" at that time was unnecessary.
+	// methodLived asks a node whether its cluster has had a primary ever since a given time. If it has, running
+	// "lsnode recover" at that time was unnecessary.
 	methodLived = "cluster.lived"
 	// methodDropped tells a node that "lsnode recover" rebuilt the cluster without it, and that it must join
 	// again. The rebuilt cluster's primary sends it.

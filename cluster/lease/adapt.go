@@ -16,11 +16,12 @@ const (
 // the delay exceeds half the lease duration.
 func (t Timing) Slow(delay time.Duration) bool { return t.Renewal+delay > t.Lease/2 }
 
-// AfterStall chooses a longer lease after a renewal was late by the given delay. It returns the lowest preset
-// above the current one that tolerates 1.5 times the delay, or else the highest preset.
+// AfterStall chooses a longer lease after a renewal was late by the given delay. Each [Level] is a preset lease
+// duration. AfterStall returns the lowest level above the current one that tolerates 1.5 times the delay, or
+// else the highest level.
 //
 // A delay beyond the longest lease is an outage, which says little about the right duration. It raises the
-// preset by only one step.
+// level by only one step.
 func AfterStall(level Level, delay time.Duration) Level {
 	next := min(level+1, LevelWAN)
 	if delay > LevelWAN.Timing().Lease {
@@ -39,8 +40,8 @@ func AfterStall(level Level, delay time.Duration) Level {
 // renewals have been fast enough for that shorter lease for a while.
 type Adapter struct {
 	quiet time.Duration
-	// level is the last lease setting that the Adapter saw. When the setting changes, the Adapter discards its
-	// measurements.
+	// The level field is the last timing level, or preset lease duration, that the Adapter saw. When the level
+	// changes, the Adapter discards its measurements.
 	level Level
 	// quietSince is the start of the current run of lease renewals that were all fast enough for a shorter
 	// lease. Changing the lease duration starts a new run.
@@ -73,8 +74,8 @@ func (a *Adapter) Observe(now time.Duration, level Level, delay time.Duration) {
 	a.slow = append(a.slow, slowRenewal{now, delay})
 }
 
-// Next returns the lease preset that the cluster should use, given the current one. If renewals have repeatedly
-// been late, it also returns the worst delay.
+// Next returns the timing level that the cluster should use, given the current one. A level is a preset lease
+// duration. If renewals have repeatedly been slow, Next also returns the worst delay.
 func (a *Adapter) Next(now time.Duration, level Level) (next Level, delay time.Duration) {
 	a.advance(now, level)
 	switch {

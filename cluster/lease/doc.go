@@ -16,10 +16,10 @@
 // early. Its lease therefore expires before the promises of the quorum that granted it, regardless of Raft's
 // timers.
 //
-// The latest primary can end the voters' wait early by reporting that it has made its databases read-only. A
-// report from an earlier primary is not enough, so each candidate tells the voters which primary was the
-// latest. The candidate knows this for certain: promotions are recorded in the Raft log, and announcing a
-// candidacy there cancels all earlier candidacies.
+// The latest primary can end the voters' wait early by reporting that it is fenced, meaning that its databases
+// are read-only. No earlier primary can write then either. A report from an earlier primary is not enough, so
+// each candidate tells the voters which primary was the latest. The candidate knows this for certain:
+// promotions are recorded in the Raft log, and announcing a candidacy there cancels all earlier candidacies.
 //
 // L varies with the timing [Level], which an [Adapter] chooses. Safety never depends on nodes agreeing about
 // the level:

@@ -66,6 +66,8 @@ func (h *Holder) Granted(node string, sent time.Duration, timing Timing) {
 
 // Promised is like [Holder.Granted], but takes the time at which a node's grant of the lease expires. The
 // caller must already have subtracted the safety margin. It never shortens an earlier grant.
+//
+// Use it for a voter that chooses its own lease duration, such as the archive.
 func (h *Holder) Promised(node string, until time.Duration) {
 	if old, ok := h.expiries[node]; !ok || until > old {
 		h.expiries[node] = until

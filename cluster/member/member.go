@@ -224,7 +224,7 @@ func (m *Member) Removal() error {
 }
 
 // The Silence method returns how long a node in a two-host cluster waits for an unresponsive peer before it
-// falls back on the archive as a tiebreaker.
+// falls back on the archive as the third voter.
 func (m *Member) Silence() time.Duration { return 2 * m.Timing().Renewal }
 
 // Token returns the cluster token that this node authenticates with.

@@ -149,10 +149,10 @@ func Attempt[In, Out any](ctx context.Context, m *Member, name string, in In,
 	return AtLeader(ctx, m, "", name, in, do)
 }
 
-// checkArchiveVoteChange validates a change to the setting that lets the archive act as a tie-breaking voter.
-// It runs on the Raft leader, and returns true if the setting already has the wanted value.
+// checkArchiveVoteChange validates a change to the setting that lets the archive act as the third voter. It
+// runs on the Raft leader, and returns true if the setting already has the wanted value.
 //
-// A cluster with a witness already has a tie-breaker, so it cannot enable the setting.
+// A cluster with a witness cannot enable the setting, because the witness already has the third vote.
 //
 // Before the first change, every member must confirm that it knows the setting. An older version would exit on
 // reading the Raft entry.

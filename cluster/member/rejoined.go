@@ -54,8 +54,8 @@ func (m *Member) rejectsRaft(id string) bool {
 	return true
 }
 
-// checkRejoined asks a removed node when "lsnode recover" last ran, and caches the answer. A node that knows
-// about the recovery that removed it must have rejoined the cluster since.
+// checkRejoined asks a removed node for the epoch in which "lsnode recover" last ran, and caches the answer.
+// That node's Raft state includes the recovery that removed it only once the node has rejoined the cluster.
 func (m *Member) checkRejoined(id, address string) {
 	defer m.rejoined.checking.Delete(id)
 	ctx, cancel := context.WithTimeout(context.Background(), rejoinCheckTimeout)

@@ -15,8 +15,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// headStart is how long Dial tries the given address alone, before it also tries the node's cached addresses.
-// Waiting for the first attempt to fail could take many seconds if the DNS server is down.
+// headStart is the longest that Dial tries the given address alone, before it also tries the node's cached
+// addresses. Waiting for the first attempt to fail could take many seconds if the DNS server is down.
 const headStart = 300 * time.Millisecond
 
 // addressCache records the addresses at which nodes were reached and from which they connected. It helps

@@ -41,10 +41,12 @@ type Keeper struct {
 	// Its databases can safely stay writable, because no other node can take over.
 	Publish func(epoch uint64, deadline time.Duration)
 	// PublishTiming is an optional callback that receives each new lease deadline, along with the lease's
-	// duration and safety margin. It runs with the Keeper's mutex held.
+	// duration and safety margin. It runs with the Keeper's mutex held. Set it before the first call to
+	// SetMembers.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed is an optional callback that receives how far each lease renewal ran behind schedule. It runs
-	// with the Keeper's mutex held. Set it before the first call to SetMembers.
+	// Delayed is an optional callback that is called when a renewal extends the lease. It receives how far that
+	// renewal ran behind schedule. It runs with the Keeper's mutex held. Set it before the first call to
+	// SetMembers.
 	//
 	// It is not called for the first renewal, right after the lease settings change, or in a cluster with one
 	// voter.
@@ -57,8 +59,8 @@ type Keeper struct {
 	// guarded by mu.
 	voters  func() ([]string, bool)
 	members []string // IDs of the nodes that receive lease renewals; guarded by mu
-	// unheardSince is when this node last heard from another voter before becoming primary. It stands in for
-	// the time of last contact until one of them renews the lease. Guarded by mu.
+	// unheardSince estimates when this node last heard from another voter before becoming primary. It stands in
+	// for the time of last contact until another voter renews the lease. Guarded by mu.
 	unheardSince time.Duration
 	// archiveIgnored is set while lease grants from the archive, the third voter of a two-host cluster, must
 	// not count toward the quorum. Guarded by mu.
@@ -150,8 +152,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	// Track the lease duration and renewal interval that this node last agreed to. A node that grants a shorter
-	// lease than requested must be asked more often.
+	// Track the lease duration and renewal interval that the given node last agreed to. A node that grants a
+	// shorter lease than requested must be asked more often.
 	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
@@ -238,8 +240,8 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike stops counting the archive, the tie-breaking voter of a two-host cluster, toward the lease's quorum.
-// This can shorten or end the lease immediately.
+// Strike stops counting the archive, the third voter of a two-host cluster, toward the lease's quorum. This can
+// shorten or end the lease immediately.
 //
 // Call Strike before erasing the lease from the archive, because another node can then use the archive to get
 // elected.

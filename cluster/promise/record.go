@@ -75,8 +75,8 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// There is no need to save a limit that is within the shortest built-in lease duration. A restarted
-		// voter always allows at least that long for earlier leases to expire.
+		// There is no need to save a limit that is within the shortest built-in lease duration. With any
+		// built-in timing, a restarted voter allows at least that long for earlier leases to expire.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {
