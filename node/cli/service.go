@@ -262,8 +262,11 @@ func (s *service) changedSettings(given []systemd.Setting) (all []systemd.Settin
 	return all, nil
 }
 
-// replicatedDatabases returns the databases that the configuration file lists. It leaves out unused entries if
-// the file is still the example that came with the OS package.
+// replicatedDatabases returns the databases that the configuration file lists.
+//
+// Before the first "lsnode setup", the file may still list the OS package's example database. So at that stage,
+// the result omits databases that have no state in the data directory. A list that was copied with --inherit is
+// returned in full.
 func (s *service) replicatedDatabases() []string {
 	return slices.DeleteFunc(slices.Clone(s.values["db"].values), func(text string) bool {
 		db, err := node.ParseDatabase(text)

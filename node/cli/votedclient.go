@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// The voted type is a stub in client-only builds. Restores in these builds use only the backups, and miss any
-// newer commits that a two-host cluster has stored in the archive.
+// The voted type is a stub in client-only builds. An archive that is the third voter of a two-host cluster
+// stores recent commits in a separate log. Reading that log requires Linux and cgo, so restores in these builds
+// miss the commits that are only there.
 type voted struct {
 	Dir  string
 	Warn func(why error)

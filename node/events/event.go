@@ -50,8 +50,9 @@ const (
 	Hook Type = "hook"
 	// Token reports the progress of a cluster token rotation, in the event's Change and State fields.
 	Token Type = "token"
-	// Timing means that the cluster changed its lease and election timeouts. Event.Was and Event.State name the
-	// old and new settings. Event.Change gives the cause: "stall", "slow", "quiet" or "setting".
+	// Timing means that the cluster changed its timing level, which sets the lease and election timeouts.
+	// Event.Was and Event.State name the old and new levels. Event.Change gives the cause: "stall", "slow",
+	// "quiet" or "setting".
 	Timing Type = "timing"
 	// Gap means that the reader has missed events that are no longer retained. A Gap event has no ID.
 	Gap Type = "gap"

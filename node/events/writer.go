@@ -79,8 +79,8 @@ func (w *writer) drain() (events []Event, newest uint64, closed bool) {
 const retryIDs = idBlock / 16
 
 // run writes events until the writer is closed. After a storage error it pauses writing, because losing events
-// is better than stopping the node. It periodically tries to recover by rewriting the file from the events in
-// memory.
+// is better than stopping the node. Every retryIDs events, it then tries to recover by rewriting the file from
+// the events in memory.
 func (w *writer) run() {
 	defer close(w.done)
 	failed, triedAt := false, uint64(0)

@@ -290,7 +290,8 @@ func TestSyncOfAttached(t *testing.T) {
 // On the primary, lsnode.so switches a new database to WAL mode, so that even the first commit can wait for
 // replication. The switch preserves the page size, auto_vacuum and encoding settings.
 //
-// There is no switch on a follower, without a node, or if the application has turned that waiting off.
+// There is no switch on a follower, or if the application has turned that waiting off. By default, there is
+// also no switch if no node serves the database.
 func TestNewDatabase(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

@@ -30,12 +30,12 @@ type Node interface {
 	Status(ctx context.Context) api.Status
 	Archived(ctx context.Context, db string) error
 	Wait(ctx context.Context, db string, pos walstream.Position) error
-	// Confirm blocks until the local commits made before the call are durable on a quorum, and returns the ID
-	// of the last commit. It retries transient failures until ctx is canceled. After an error, the commits may
-	// or may not survive.
+	// Confirm blocks until the local commits made before the call are durable on a quorum, and returns a
+	// bookmark that identifies the last of them. It retries transient failures until ctx is canceled. After an
+	// error, the commits may or may not survive.
 	//
-	// The last argument is the [dbfile.Clock] time at which the caller started committing. Confirm uses it to
-	// detect a failover that may have lost the commits.
+	// The last argument is the [dbfile.Clock] time at which the caller's earliest unconfirmed commit started.
+	// Confirm uses it to detect a failover that may have lost the commits.
 	Confirm(ctx context.Context, db string, begun int64) (bookmark string, err error)
 	// Committed returns a position that includes every commit that was visible on this node before the call. It
 	// fails if the database is unknown or, on the primary, if its latest commits cannot be read from the WAL.

@@ -32,7 +32,7 @@ type Supervisor struct {
 	// restarting is true while [Supervisor.Restart] is restarting the application.
 	restarting atomic.Bool
 	// deployEpoch is the epoch of the last "lsnode restart-app", or 0 if this node was not primary then. A
-	// primary does not step down over a broken version deployed in its own epoch.
+	// primary does not step down over a version that was deployed in its own epoch and has never worked.
 	deployEpoch atomic.Uint64
 
 	// onceBegun and onceEnded count how many of the application's "lsnode once" calls have started and
