@@ -47,8 +47,8 @@
 //     a majority bootstraps the cluster. Each node has one vote.
 //   - A node tells the voters that an epoch's writes have ended only when that is certain. For a primary, this
 //     means that [Data.RunPrimary] has returned without an error. For a candidate, it means that a quorum
-//     responded and the candidate then gave up. If a node dies or hangs, its watchdog process can send the
-//     notice instead ([Spokesman]).
+//     responded and the candidate then gave up. If a node dies or hangs, its guard process can send the notice
+//     instead ([Spokesman]).
 //
 // An unresponsive primary is replaced as soon as its lease expires. The voters know that instant, and ask each
 // other whether a quorum has received no renewal (package succession). Raft's slower randomized timeouts are

@@ -78,8 +78,8 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-// A database is archived in several places. If a restore finds a damaged object in one archive, Point.Use
-// restarts the restore from another archive.
+// A database is archived to several destinations. If a restore finds a damaged object in one of them, Point.Use
+// restarts the restore from another.
 func TestUse(t *testing.T) {
 	var places []restore.Place
 	for _, url := range []string{"first", "second", "third"} {

@@ -11,8 +11,10 @@ import (
 const clockKey = probePrefix + "clock"
 
 // The Now function returns the current time on the store's server, by writing an empty object and reading its
-// modification time. This takes three store calls. A directory store has no clock of its own, so the result is
-// then zero.
+// modification time. This takes three store calls.
+//
+// For a local or SFTP directory, it returns the zero time, because there the writer sets the modification
+// times.
 func Now(ctx context.Context, s Store) (time.Time, error) {
 	if s.Directory() {
 		return time.Time{}, nil

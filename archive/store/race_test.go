@@ -11,8 +11,8 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// throttledStore rejects writes to a key for a second after the key was created. After that, it wrongly accepts
-// every conditional write.
+// throttledStore refuses to replace an object for a second after the object was created. After that, it wrongly
+// accepts every replacement, whatever version the caller expects.
 type throttledStore struct {
 	store.Store
 	mu      sync.Mutex

@@ -38,8 +38,10 @@ func (k *credentialReloader) Retrieve(ctx context.Context) (aws.Credentials, err
 	return c, err
 }
 
-// renewEvery is the minimum interval between switches to new credentials. It keeps requests that are simply
-// forbidden from triggering a reload and a retry every time.
+// renewEvery is the minimum interval between switches to new credentials.
+//
+// A rejected request is retried if reloading yields new credentials. With an IAM role, every reload can yield
+// new ones. Without this limit, a request that is simply forbidden would use up all its attempts.
 const renewEvery = time.Minute
 
 func (k *credentialReloader) current() (aws.CredentialsProvider, int) {

@@ -33,8 +33,8 @@ func (c hookedStore) List(ctx context.Context, prefix, after string, delimited b
 }
 
 // If an object is replaced during a Stat or List call, the call must return the attributes of the new object.
-// These calls need two requests: one for the stored attributes and one for the encryption header. The test
-// replaces the object between the two.
+// For the object in this test, each call first fetches the stored attributes and then the encryption header.
+// The test replaces the object between the two requests.
 func TestReplacedWhileDescribed(t *testing.T) {
 	inner, keys := store.NewMemory(nil), newKeys(t)
 	writer := sealed.New(inner, keys)

@@ -65,7 +65,8 @@ func (k *claim) installOnce(key string, hasMeta, createOnly bool) error {
 }
 
 // remove deletes a file, if it exists, but only while this writer holds the object's lock. It first moves the
-// file into the writer's lock directory, which fails if the lock has been lost.
+// file into the writer's staging directory. That directory is gone if the lock has been broken, so the move
+// then fails.
 func (k *claim) remove(name, as string) error {
 	err := k.session.PosixRename(name, k.path(as))
 	if errors.Is(err, fs.ErrNotExist) {

@@ -84,6 +84,8 @@ func (c *session) closeAsync(f *sftp.File) {
 
 // The open method opens an object and reads its metadata from a separate file. A concurrent Put or Delete could
 // mismatch the two, so it retries if the metadata changes while the object is being opened.
+//
+// This check works because Put writes the metadata first and Delete removes it last.
 func (s *Store) open(c *session, key string) (*file, error) {
 	for range 10 {
 		f, consistent, err := s.openOnce(c, key)
