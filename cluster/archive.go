@@ -17,8 +17,8 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 	return c.Propose(ctx, state.Command{SetArchiveVote: &state.SetArchiveVote{Wanted: wanted}})
 }
 
-// Held returns the commits that a primary of a two-host cluster has saved in the archive because its follower
-// was unavailable. These commits are stored apart from the regular backup.
+// Held returns the recent commits that are stored with the archive voter, the third voter of a two-host
+// cluster. A primary stores them there when its follower is unavailable. They may not be archived yet.
 //
 // Call Held only on the Raft leader. It reads a cache that is outdated on other nodes.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
@@ -43,11 +43,12 @@ func (c *Cluster) AwaitArchive(ctx, urgent context.Context) error {
 	return t.archive.AwaitNeeded(ctx, urgent)
 }
 
-// HoldInArchive saves this primary's recent commits in the archive, so that they survive a failover even if the
-// follower of a two-host cluster lacks them. It returns the saved commits. A successful write also renews the
-// primary's lease.
+// HoldInArchive stores this primary's recent commits with the archive voter, the third voter of a two-host
+// cluster. The commits then survive a failover even if the follower lacks them. It returns the stored commits.
+// A successful write also renews the primary's lease.
 //
-// The callback receives the commits that are already saved. It can return true to skip the write.
+// If the voter has already granted this primary's lease, HoldInArchive may first pass the stored commits to the
+// callback. The callback returns true to skip the write.
 func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	t, err := c.currentTerm()
 	if err != nil {

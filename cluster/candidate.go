@@ -135,8 +135,9 @@ func (c *Cluster) failedHandOvers() (nodes []string) {
 // collectPositions asks the voters for their database positions. It waits for a quorum that includes this node,
 // and then briefly for the other hosts, which may have newer commits.
 //
-// Often only the failed primary has not responded. It has had the whole election to do so, so its brief wait
-// counts from the first request. See awaitLastPrimary for when it gets longer.
+// Often only the previous primary has not responded. Its brief wait then counts from the first request, because
+// it had time to respond while the other voters waited for its lease to expire. awaitLastPrimary decides
+// whether to wait longer for it.
 func (d *candidate) collectPositions(ctx context.Context) ([]promote.Answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

@@ -148,8 +148,8 @@ func (c *Cluster) start(ctx context.Context, create bool) error {
 	c.registerHandlers()
 	c.Serve()
 	if c.Fresh() {
-		// This node is new, so no other process can be using its ID. It may vote without checking for a
-		// duplicate.
+		// This node does not belong to a cluster yet. It may vote immediately, without checking whether another
+		// process uses its ID.
 		c.joining.TakePart()
 		return nil
 	}

@@ -33,9 +33,9 @@ type Config struct {
 	// Token is the cluster's shared secret. It defaults to the token in the data directory. Bootstrap generates
 	// one if there is none.
 	Token secure.Token
-	// Rekeyed, if set, is called at each step of replacing the cluster's secret token. It receives all tokens
-	// that this node now accepts from other nodes, starting with the one that this node uses itself. This node
-	// reports the step as done only after the call returns.
+	// Rekeyed, if set, is called when a rotation of the cluster's secret token changes this node's tokens. It
+	// receives all tokens that this node now accepts from other nodes, starting with the one that this node
+	// uses itself. This node confirms the change to the cluster only after the call returns.
 	Rekeyed func(tokens []secure.Token)
 	// CloseIdle, if set, closes the idle connections that were opened with [Cluster.Dial]. While the cluster's
 	// secret token is being replaced, it is called repeatedly, to close connections that use the old token as

@@ -24,7 +24,7 @@ type Data interface {
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
 	// Advance brings each database to its target position before this node becomes primary. It fetches missing
-	// commits from other nodes, and sets aside local commits that the cluster has discarded.
+	// commits from other nodes, and quarantines local commits that the cluster has discarded.
 	//
 	// On success, it returns the positions reached. The transaction log and the database files are then
 	// durable, and the files are still read-only.
@@ -34,8 +34,11 @@ type Data interface {
 	// RunPrimary acts as primary until ctx is done or it decides to resign. It logs the start of the epoch,
 	// lets applications write while the lease is valid, and replicates their commits.
 	//
-	// When ctx is done, it must immediately make all databases read-only, unless this node is the only voter
-	// ([Cluster.SoleVoter]). It returns an error if it cannot ensure that writes have stopped.
+	// When ctx is done, it must immediately make all databases read-only. It returns nil once no write
+	// transaction can start. An error means that some databases may still be writable.
+	//
+	// If this node is the only voter ([Cluster.SoleVoter]), RunPrimary leaves the databases writable and still
+	// returns nil.
 	RunPrimary(ctx context.Context, r PrimaryTerm) error
 
 	// Handover prepares a running primary for a switchover to the given node. It stops writes, waits until that
@@ -75,8 +78,8 @@ type DiskData interface {
 // PrimaryTerm describes a primary's term in one epoch.
 type PrimaryTerm struct {
 	Epoch uint64
-	// Line is the cluster's timeline: each primary so far, with the database positions at which it took over.
-	// The last entry is this primary.
+	// Line is the cluster's timeline: the sequence of primaries, with the database positions at which each took
+	// over. It includes this primary.
 	Line state.Line
 	// Start holds each database's position at the moment this primary took over. If a database has no entry,
 	// the primary can call [Cluster.AddDatabase] to record that it starts out empty.
@@ -90,11 +93,11 @@ type PrimaryTerm struct {
 	// Voters returns the voters whose acknowledgments of commits count toward a quorum. The ok result is false
 	// once another node may be primary. From then on no acknowledgment counts.
 	Voters func() (ids []string, ok bool)
-	// Abandon makes this primary step down without first making its databases read-only, for use when a disk
-	// fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be nil.
+	// Abandon makes this primary give up its lease without first making its databases read-only, for use when a
+	// disk fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be
+	// nil.
 	//
-	// A separate watchdog process then has to stop the writes, and the other nodes wait for the lease to
-	// expire.
+	// The guard process then has to stop the writes, and the other nodes wait for the lease to expire.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -110,10 +113,10 @@ type FollowerTerm struct {
 	// yet. It is also empty if the cluster state still names this node as primary, since a node cannot follow
 	// itself. While it is empty, the databases stay read-only.
 	Primary string
-	// Line lists the cluster's primaries so far, with the database positions at which each took over. Local
-	// commits outside this history have diverged.
+	// Line is the cluster's timeline: the sequence of primaries, with the database positions at which each took
+	// over. Local commits outside this timeline have diverged.
 	//
-	// Line is empty if the history is not known yet. A nonempty history is never older than one passed to an
+	// Line is empty if the timeline is not known yet. A nonempty timeline is never older than one passed to an
 	// earlier [Data.Follow] call.
 	Line state.Line
 }
@@ -124,10 +127,11 @@ type Term = FollowerTerm
 // Lease reports how long a primary may write. It is safe for concurrent use.
 type Lease = promise.Lease
 
-// SourceError is the error from [Data.Advance] when this node cannot fetch missing commits from another node.
+// SourceError is the error from [Data.Advance] when another node refuses to send commits that this node lacks.
 //
-// A node that starts during an election cannot send commits until it follows a primary or becomes one. The
-// cluster therefore responds to this error by trying to make the node with the commits primary.
+// A node opens its databases only as primary or while it follows one, so it may be unable to send commits
+// during an election. The cluster therefore responds to this error by trying to make the node with the commits
+// primary.
 type SourceError struct {
 	Node string // ID of the node that has the commits that this node lacks
 	Err  error  // why the source node did not serve the commits

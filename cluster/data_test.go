@@ -41,7 +41,7 @@ func newReferee(t *testing.T) *referee {
 }
 
 // guard records the deadline until which the primary of an epoch may write. After the deadline, the check for
-// concurrent writers treats that primary as stopped. This simulates the watchdog process that enforces the
+// concurrent writers treats that primary as stopped. This simulates the guard process, which enforces the
 // deadline in production.
 func (r *referee) guard(epoch uint64, deadline time.Duration) {
 	r.mu.Lock()

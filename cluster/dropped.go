@@ -80,7 +80,9 @@ func (d *candidate) checkRecovered(ctx context.Context, node string, answer posi
 		end = c.joining.Rejoin(context.WithoutCancel(ctx), *answer.Recovery, c.HostPort(node))
 	case state.FromRecovery(answer.Promised, d.epoch):
 		// A huge jump in the voter's epoch suggests that "lsnode recover" has rebuilt the cluster without this
-		// node. That is plausible only if this node has seen an outage. In that case, hold off elections for a
+		// node. A voter of an older version gives no other sign of that.
+		//
+		// A recovery is plausible only if this node has seen an outage. In that case, hold off elections for a
 		// while, so that the new cluster's primary can tell this node how to rejoin.
 		end = c.joining.Interrupted() && c.delayed.within(node, time.Now())
 	default:

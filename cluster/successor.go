@@ -46,7 +46,7 @@ func (s *successorSearch) merit(node string) promote.Merit {
 // it picks the best node that can take over.
 //
 // Right after an election, the best node may seem to lag only because it has not reported yet. With waitForBest
-// set, choose fails rather than pick a worse node, so that the caller can retry.
+// set, choose fails rather than pass over a better node that lags, so that the caller can retry.
 func (s *successorSearch) choose(wanted string, waitForBest bool) (string, error) {
 	c := s.term.c
 	voters := c.VotingHosts()

@@ -151,10 +151,12 @@ func (c *Cluster) prepareSuccessor(ctx context.Context, target string) {
 	}
 }
 
-// notifyFenced tells the other voters that no primary of the given epoch or an earlier one can write anymore.
-// This lets them elect a new primary without waiting for the lease to expire. The notice also says how the last
-// term ended. notifyFenced waits at most one lease renewal interval for responses. A voter that misses the
-// notice waits for the lease as usual.
+// notifyFenced tells the voting hosts that no primary of the given epoch or an earlier one can write anymore.
+// This lets them elect a new primary without waiting for the lease to expire. The last argument, if not zero,
+// tells them how the term ended.
+//
+// notifyFenced waits at most one lease renewal interval for responses. A voter that misses the notice waits for
+// the lease as usual.
 func (c *Cluster) notifyFenced(ctx context.Context, epoch uint64, last succession.TermEnd) {
 	c.voter.Fenced(epoch)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timing().Renewal)
