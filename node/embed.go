@@ -34,7 +34,7 @@ var ErrStopped = errors.New("the node has stopped")
 
 // Guard must be called at the beginning of main by every program that calls [Start].
 //
-// A node runs the program's own binary again for two helper processes. One is a watchdog that makes the
+// A node runs the program's own binary again for two helper processes. One is the guard, which makes the
 // databases read-only if the node dies or hangs. The other executes clients' SQL. In those processes, this
 // function does the helper's work and never returns. In any other process, it returns immediately.
 //

@@ -70,9 +70,8 @@ func background(loops ...func(context.Context)) (end func()) {
 	}
 }
 
-// updateGuardVoters keeps this node's watchdog process informed of the current voters. If the node dies or
-// hangs, the watchdog blocks writes and tells the voters, so that they can elect a new primary before the lease
-// expires.
+// updateGuardVoters keeps this node's guard process informed of the current voters. If the node dies or hangs,
+// the guard blocks writes and tells the voters, so that they can elect a new primary before the lease expires.
 func (n *Node) updateGuardVoters(ctx context.Context) {
 	for {
 		changed := n.cluster.Changed()

@@ -91,8 +91,8 @@ func (h onceHost) refusalReason(db string) string {
 	return ""
 }
 
-// SyncBookmark waits until a database's commits are durable on a quorum, and returns the ID of the last commit.
-// If replication of the database has not started yet, it waits for that too.
+// SyncBookmark waits until a database's commits are durable on a quorum, and returns a bookmark that identifies
+// the last commit. If replication of the database has not started yet, it waits for that too.
 //
 // It returns "" if there is nothing to replicate: the name is unknown, or the file is missing or empty. If the
 // file cannot be replicated, the error wraps [api.ErrRefused].

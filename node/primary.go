@@ -178,8 +178,9 @@ func (n *Node) runPrimaryWorkers(ctx context.Context, group *errgroup.Group, cur
 	}
 }
 
-// registerRecreated resumes replication of an unregistered database if its file has been deleted and then
-// created again. If another node may still have a replica of the deleted file, it only logs a warning.
+// registerRecreated resumes replication of an unregistered database if its file in the watched directory has
+// been deleted and then created again. If another node may still have a replica of the deleted file, it only
+// logs a warning.
 //
 // Between calls, the vacant map remembers the names whose file has disappeared.
 func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
@@ -210,8 +211,8 @@ func (n *Node) registerRecreated(ctx context.Context, vacant map[string]bool) {
 	}
 }
 
-// errOldReplicas indicates that a new database cannot reuse a name, because other nodes may still have replicas
-// of an earlier database with that name.
+// errOldReplicas explains why a new file with the name of an unregistered database is not registered
+// automatically. Other nodes may still have replicas of the earlier database.
 var errOldReplicas = errors.New("other nodes still have replicas of the old database, or do not respond")
 
 // endTerm makes all databases read-only at the end of this node's term as primary. It does nothing if this node

@@ -95,8 +95,8 @@ func TestChangesAreSent(t *testing.T) {
 	n1.waitFor("a new beginning", func() bool { return in.count(`"after":{"a":4713}`) == 2 && receiver(n1).Error == "" })
 }
 
-// A webhook receives a table's existing rows in two situations: when a client requests a backfill, and when the
-// database is unregistered and registered again. Only the second also sends a "begin" event.
+// A webhook receives a table's existing rows when a client requests a backfill. It receives them again after
+// the database is unregistered and registered again, this time preceded by a "begin" event.
 func TestSinkGetsExistingRows(t *testing.T) {
 	t.Parallel()
 	in := &testWebhook{status: 200}

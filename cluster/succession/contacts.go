@@ -57,8 +57,7 @@ func (c *Contacts) Hear(node string, at time.Time) {
 func (c *Contacts) Leave(node string, epoch uint64, f TermEnd, at time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// A former primary and its watchdog process may both report the end of the same epoch. Keep the first
-	// report.
+	// A former primary and its guard process may both report the end of the same epoch. Keep the first report.
 	if w := c.termEnds[node]; w.epoch < epoch {
 		c.termEnds[node] = receivedTermEnd{TermEnd: f, epoch: epoch, at: at}
 	}

@@ -10,8 +10,8 @@ const (
 	// methodQuiet is the RPC that asks a voter how long the primary has been silent. The response also says how
 	// suitable that voter is as the next primary.
 	methodQuiet = "cluster.quiet"
-	// methodCampaign is the RPC that asks a voter to start an election. When a primary dies, a separate
-	// watchdog process on its host sends this request.
+	// methodCampaign is the RPC that asks a voter to start an election. When a primary dies, the guard process
+	// on its host sends this request.
 	methodCampaign = "cluster.campaign"
 	// MethodFenced notifies a voter that nothing can be written in an epoch any more. The sender is the epoch's
 	// former primary or candidate, or that node's watchdog process (the guard).

@@ -32,8 +32,8 @@ type campaignResponse struct {
 
 // A Spokesman makes RPCs under a node's identity, but needs no running node and opens no port.
 //
-// A watchdog process uses one to tell the voters that its node has failed. A new node uses one to check that
-// the old cluster is gone before restoring from the archive.
+// The guard process uses one to tell the voters that its node has died or hangs. A new node uses one to check
+// that the old cluster is gone before restoring from the archive.
 type Spokesman struct {
 	client *rpc.Client
 }

@@ -70,7 +70,7 @@ type Config struct {
 // hosts.
 type Archive interface {
 	// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. The
-	// ID selects the archive object that the two hosts share. Quiet must return quickly.
+	// ID names the archive voter, whose record the two hosts share. Quiet must return quickly.
 	Quiet(ctx context.Context, id string) bool
 }
 
@@ -188,8 +188,9 @@ func (s *Succession) pollVoters(ctx context.Context, primary string) (rank int, 
 	return s.evaluateResponses(voters, answers)
 }
 
-// pollArchive answers the question "has the primary's lease expired?" on behalf of the cluster's simulated
-// third voter. That voter is only an object in the archive, so this node reads the object and decides.
+// pollArchive answers the question "has the primary's lease expired?" on behalf of the archive voter, the third
+// voter of a two-host cluster. That voter is only a record in the archive, so this node reads the record and
+// decides.
 func (s *Succession) pollArchive(ctx context.Context, id string) quietResponse {
 	answer := quietResponse{Fitness: Fitness{Abstains: true}}
 	if s.config.Archive.Quiet(ctx, id) {

@@ -188,8 +188,9 @@ func (s *Server) endOnce(w http.ResponseWriter, r *http.Request) {
 // Once asks the node whether this client should run a command, such as a migration, that must run only once in
 // the cluster. The callback receives the node's instructions, such as to wait or to run the command.
 //
-// The result is nil after the instruction OnceDone, OnceFailed or OnceStop. It is io.EOF if this client ran the
-// command and reported the outcome with [Client.EndOnce].
+// The result is nil after the instruction OnceDone, OnceFailed or OnceStop. It is io.EOF if the node closes the
+// stream without such an instruction. That is normal after this client has reported its outcome with
+// [Client.EndOnce], but io.EOF alone does not prove success.
 //
 // An error from the callback or the connection also ends the call, and so do 30 seconds of silence from the
 // node.
