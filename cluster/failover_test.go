@@ -182,8 +182,8 @@ func TestBrokenNodeHandsOver(t *testing.T) {
 func TestSourceLeads(t *testing.T) {
 	t.Parallel()
 	w := startThreeLAN(t)
-	// Use the last node as the source of the missing commits. Raft favors the first nodes when it picks a new
-	// leader by itself, which could make the test pass by accident.
+	// Use the last node as the source of the missing commits. A leadership transfer without a target prefers
+	// the first nodes, which could make the test pass by accident.
 	source := w.nodes[len(w.nodes)-1]
 	w.eventually("the last one is primary", func() bool {
 		if now := w.primary(); now != source {

@@ -73,8 +73,8 @@ func (c *Controller) report(ctx context.Context, s stall) {
 }
 
 // raiseAfter runs on the Raft leader when a former primary reports that a late lease renewal cost it its role.
-// It lengthens the lease if that would have helped, which is not the case if a quorum of voters was not
-// running. A repeated report is harmless.
+// It lengthens the lease, unless the lease is already long enough. It ignores the report unless a quorum of
+// voters has been running since the delay began. A repeated report is harmless.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err

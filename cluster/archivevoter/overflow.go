@@ -12,7 +12,8 @@ import (
 )
 
 // overflow describes how an oversized [Record] is split across several objects in the archive, which happens
-// with thousands of databases. The Record's usual object then only lists the pieces.
+// with thousands of databases. The Record's usual object then holds little more than the lease and a list of
+// the pieces.
 //
 // The pieces are written first, so a change takes effect atomically when the list is written.
 type overflow struct {
@@ -44,9 +45,9 @@ func (r *Record) encodeOverflow(id string, key []byte) (text []byte, err error) 
 	return json.Marshal(f)
 }
 
-// putOverflow uploads data that is too large for one object in several pieces. It returns a small index of the
-// pieces, which the caller stores in place of the data. To keep lease renewals cheap, it reuses the existing
-// pieces if only the lease has changed.
+// putOverflow uploads a [Record] that is too large for one object in several pieces. It returns a small encoded
+// record that lists the pieces, for the caller to store. To keep lease renewals cheap, it reuses the existing
+// pieces if the Raft state and the commits are unchanged.
 func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) ([]byte, error) {
 	contentSum, err := next.contentSum()
 	if err != nil {
@@ -78,8 +79,8 @@ func (r *register) putOverflow(ctx context.Context, next *Record, text []byte) (
 	return next.encodeOverflow(r.id, r.key)
 }
 
-// contentPrefix starts the names of the objects into which oversized data is split. They are stored under
-// [Folder].
+// contentPrefix starts the names of the objects into which an oversized [Record] is split. They are stored
+// under [Folder].
 const contentPrefix = "content-"
 
 // IsContent reports whether key names one of the objects into which this package splits the given voter's
@@ -138,9 +139,9 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 	return text, nil
 }
 
-// Tails returns, by database, the commits that a primary saved in the named object while its follower was
-// unavailable. A restore needs them because the regular backup may lack them. Tails works without the
-// encryption key that only cluster members have.
+// Tails reads the archive voter's [Record] from the named object, and returns each database's commits that were
+// not archived yet. A restore uses them to recover the newest commits. Tails works without the encryption key
+// that only cluster members have.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file

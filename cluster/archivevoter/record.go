@@ -90,8 +90,8 @@ func (r Raft) Last() (index, term uint64) {
 	return 0, 0
 }
 
-// A Held value maps each database name to recent commits that the regular backup may lack. The primary of a
-// two-host cluster saves them in object storage when its follower is unavailable.
+// A Held value maps each database name to recent commits that may not be archived yet. The primary of a
+// two-host cluster stores them with the archive voter when its follower is unavailable.
 type Held map[string]Tail
 
 // Tail holds the transactions of one database that are not archived yet. The Archived field is the last
@@ -99,9 +99,9 @@ type Held map[string]Tail
 type Tail struct {
 	Archived state.Position `json:"archived"`
 	Parts    []Part         `json:"parts,omitempty"`
-	// The Open field is a copy of this database's recent commits for use after all hosts are lost. The other
-	// fields are then unreadable, because only the hosts have their encryption key. Package voterlog defines
-	// the format.
+	// The Open field is a copy of this database's commits that are not archived yet, for a restore after all
+	// hosts are lost. The other fields are then unreadable, because only the hosts have their encryption key.
+	// Package voterlog defines the format.
 	Open []byte `json:"-"`
 }
 
@@ -152,8 +152,8 @@ type file struct {
 	Number  uint64 `json:"number"`
 	Write   string `json:"write"`
 	Lease   *Claim `json:"lease,omitempty"`
-	// Tails duplicates each database's recent commits from the Sealed field, whose key only the hosts have. The
-	// duplicate allows a restore after all hosts are lost.
+	// Tails holds a second copy of each database's commits that are not archived yet ([Tail.Open]). It allows a
+	// restore after all hosts are lost, because only the hosts can decrypt the Sealed field.
 	Tails  map[string][]byte `json:"tails,omitempty"`
 	Sealed []byte            `json:"sealed"`
 	// If the data is too large for one object, it is split, and the Beside field lists the objects that hold

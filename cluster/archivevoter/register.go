@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Store is the object storage in which two hosts record their votes and leases. Its methods must be safe for
+// Store is the object storage that holds the archive voter's state, a [Record]. Its methods must be safe for
 // concurrent use and must return when ctx is done.
 type Store interface {
 	// Read returns an object and its version, or [ErrAbsent] if it does not exist. Reads must be strongly
@@ -31,8 +31,8 @@ var (
 	ErrChanged = errors.New("object was modified concurrently")
 )
 
-// ErrLost means that the object in which the hosts record a tiebreaking vote was deleted or rolled back. Using
-// it again could allow two votes in one term, so it must be replaced by an object with a new voter ID.
+// ErrLost means that the archive voter's stored state, its [Record], was deleted or rolled back. The voter
+// could now vote twice in one term, so it must be replaced by a voter with a new ID.
 var ErrLost = errors.New("the archive voter record was deleted or replaced with an older version")
 
 // ErrCopy means that the two hosts do not see each other's writes to the archive, for example because one of
@@ -53,8 +53,8 @@ type register struct {
 	version     string
 	cacheValid  bool          // false if the voter's state must be read from the store again
 	confirmedAt time.Duration // when a read or write last showed that the cached state is current
-	// seen identifies the newest version of the stored object that this host has seen, so that a rollback can
-	// be detected. Only its Number and Write fields are set.
+	// seen identifies the newest version of the voter's [Record] that this host has seen, so that a rollback
+	// can be detected. Only its Number and Write fields are set.
 	seen Record
 	// claimSeenAt is when this host first saw the primary's latest lease renewal. This host counts the lease
 	// duration from that time.
@@ -72,8 +72,8 @@ const (
 	// retryDelay is the wait before a failed store request is retried. It does not apply to version conflicts
 	// or rate limits.
 	retryDelay = 50 * time.Millisecond
-	// maxRereads is how many times a read is retried if the object is missing or has gone back to an older
-	// version. After that, the object counts as lost.
+	// maxRereads is how many times a read is retried if the voter's [Record] is missing or has gone back to an
+	// older version. After that, the Record counts as lost.
 	maxRereads = 3
 )
 
@@ -140,10 +140,10 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// write replaces the stored object by compare-and-swap. It fails if the object has changed since this host last
-// read or wrote it.
+// write replaces the voter's stored [Record] by compare-and-swap. It fails if the Record has changed since this
+// host last read or wrote it.
 //
-// A failed write may still have taken effect. To find out, reread the object and compare its Write field with
+// A failed write may still have taken effect. To find out, reread the Record and compare its Write field with
 // the returned ID.
 func (r *register) write(ctx context.Context, next *Record) (writeID string, err error) {
 	next.Number, next.Write = 1, newWriteID()
@@ -201,8 +201,8 @@ func (r *register) read(ctx context.Context) error {
 	}
 }
 
-// follows reports whether a freshly read version of the stored object is at least as new as every version that
-// this host has seen. If not, the store was rolled back.
+// follows reports whether a freshly read [Record] is at least as new as every version that this host has seen.
+// If not, the store was rolled back.
 //
 // Versions with the same sequence number must also have the same random write ID. After a restart, this host
 // remembers only the number.
@@ -225,9 +225,8 @@ func (r *register) get(ctx context.Context) (_ *Record, version string, err erro
 	return record, version, err
 }
 
-// observe caches a version of the stored object that this host has just read or written. If that version shows
-// a lease renewal, the countdown to the lease's expiry restarts. The boolean argument is true if this host
-// wrote the version.
+// observe caches a [Record] that this host has just read or written. If the Record shows a lease renewal, the
+// countdown to the lease's expiry restarts. The boolean argument is true if this host wrote the Record.
 func (r *register) observe(record *Record, version string, own bool) {
 	now := r.now()
 	r.rival.See(record, own, now, r.timing)

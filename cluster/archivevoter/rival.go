@@ -23,8 +23,8 @@ type Rival struct {
 const maxRounds = 10
 
 // See detects that the other host has just won an election, so that this host backs off and lets it become
-// primary. Call See after each read or write of the object in which the hosts record votes. The boolean
-// argument is true if this host wrote that version.
+// primary. Call See after each read or write of the archive voter's [Record]. The boolean argument is true if
+// this host wrote that Record.
 //
 // A vote of unknown age is ignored. It must have appeared between two calls that are less than t.Lease apart.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {

@@ -23,8 +23,8 @@ type Saved struct {
 	ID      string `json:"id"`
 	Key     []byte `json:"key"`
 	Place   string `json:"place"` // identifies the object store that holds the voter's state
-	// Number is the highest version number of the hosts' shared object that this host has seen. Reading a lower
-	// one later reveals a rollback. The value is saved only occasionally, so it may lag.
+	// Number is the highest sequence number that this host has seen in the archive voter's [Record]. Reading a
+	// lower one later reveals a rollback. The value is saved only occasionally, so it may lag.
 	Number uint64 `json:"number"`
 	Lost   bool   `json:"lost,omitempty"` // the voter's state was deleted or rolled back; never use this voter again
 }

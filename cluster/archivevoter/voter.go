@@ -17,7 +17,7 @@ type Config struct {
 	ID    string // ID of the voter
 	Key   []byte // encrypts the voter's state in the store
 	Self  string // ID of this host
-	// Number is the highest version number of the hosts' shared object that this host saw before it restarted.
+	// Number is the highest sequence number that this host saw in the voter's [Record] before it restarted.
 	// Reading a lower one reveals a rollback.
 	Number uint64
 	Now    func() time.Duration // returns the time on the clock that lease deadlines use
@@ -44,8 +44,8 @@ type Voter struct {
 	record      *Record       // the voter's state as last read or written, or nil; guarded by mu
 	writtenTerm uint64        // Raft term of the last successful write by [Voter.Write]; guarded by mu
 	writtenAt   time.Duration // when this host, as Raft leader, sent its last successful write to the store; guarded by mu
-	// agreedAt is when this host last confirmed that the newest write to the hosts' shared object was its own.
-	// See [Voter.Agreed]. Guarded by mu.
+	// agreedAt is when this host last confirmed that the newest write of the voter's [Record] was its own. See
+	// [Voter.Agreed]. Guarded by mu.
 	agreedAt time.Duration
 	// pendingSince is the time since which operations on the store have been pending or failing. A successful
 	// operation resets it to 0. Guarded by mu.
@@ -115,8 +115,8 @@ func (v *Voter) recordResult(err error) {
 	}
 }
 
-// update decides on a request, such as a vote, with one read-modify-write of the hosts' shared object. It skips
-// the read if its cached copy is younger than maxAge.
+// update decides on a request, such as a vote, with one read-modify-write of the voter's [Record]. It skips the
+// read if its cached copy is younger than maxAge.
 //
 // A maxAge of 0 normally accepts any cached copy. That is safe: a write based on a stale copy fails, and an
 // outdated term or log stays outdated. Another host's lease or election does end, however, so a copy that shows
@@ -343,9 +343,9 @@ func (v *Voter) Held(term uint64) (Held, bool) {
 	return v.record.Held, true
 }
 
-// Agreed returns how long ago this host last confirmed that the other host had not overwritten their shared
-// object. The ok result is false if it has never confirmed that, or if the object was last seen in a different
-// Raft term.
+// Agreed returns how long ago this host last confirmed that it was the latest writer of the voter's [Record].
+// Any write counts, including a vote. The ok result is false if this host has never confirmed that, or if the
+// Record was last seen in a different Raft term.
 func (v *Voter) Agreed(term uint64) (ago time.Duration, ok bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -367,8 +367,9 @@ func (v *Voter) Written(term uint64) (ago time.Duration, ok bool) {
 // Claims reports whether [Voter.Claim] is in effect, so that [Voter.Write] also renews this host's lease.
 func (v *Voter) Claims() bool { return v.primary.Load() != nil }
 
-// Promise locks earlier primaries out of the archive, so that the recent commits they saved there can no longer
-// change. It returns those commits, and a verdict that says whether the lockout succeeded.
+// Promise makes the archive voter reject the leaders of earlier Raft terms, so that an earlier primary can
+// store no more commits with it. It returns the commits that the voter holds, and a verdict that says whether
+// the voter agreed.
 //
 // This host must be the Raft leader of the given term, and its databases must already reject writes.
 func (v *Voter) Promise(ctx context.Context, term, epoch uint64) (Held, Verdict, error) {
@@ -415,8 +416,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read returns the position up to which each database's recent commits are saved in the archive. It bypasses
-// the cache, so success also proves that this host can find and decrypt the data.
+// Read returns the position of the last commit that the archive voter holds for each database. It bypasses the
+// cache, so success also proves that this host can find and decrypt the voter's [Record].
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {
@@ -428,7 +429,7 @@ func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, 
 // Status describes how well the archive is working as a Raft voter, judging by this host's recent requests to
 // it.
 type Status struct {
-	// Number is the highest version number of the hosts' shared object that this host has seen. Each write
+	// Number is the highest sequence number that this host has seen in the voter's [Record]. Each write
 	// increments it.
 	Number uint64
 	Waits  time.Duration // how long requests have been pending or failing, or 0
