@@ -15,10 +15,11 @@ type relation int
 
 const (
 	same relation = iota // the archive destination's newest state equals the replica's state
-	// ahead means that the archive is newer than the replica, or that no replica exists yet.
+	// ahead means that the archive destination has a later state of the replica's history, or that no replica
+	// exists yet.
 	ahead
-	// behind means that the archive is older than the replica, although both come from the same cluster. An
-	// archive that ends in commits lost in a failover counts as older.
+	// behind means that the archive destination is older than the replica, although both come from the same
+	// cluster. A destination that ends in commits lost in a failover counts as older.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
@@ -60,8 +61,9 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the polled archive is made obsolete by the given newer state of the database. This
-// is so if the two come from different clusters, or if a failover discarded the archive's last commit.
+// superseded reports whether the polled archive destination is made obsolete by the given newer state of the
+// database. This is so if the two come from different clusters, or if a failover discarded the destination's
+// last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -78,13 +80,13 @@ func rank(answers []answer) (order []int) {
 	return order
 }
 
-// candidates returns the indexes of the archives from which the replica may be updated, best first. Archives
-// with an older state from the replica's own cluster are left out.
+// candidates returns the indexes of the archive destinations from which the replica may be updated, best first.
+// Destinations with an older state from the replica's own cluster are left out.
 //
-// An archive with unrelated data, such as another cluster's, can qualify in two cases:
+// A destination with unrelated data, such as another cluster's, can qualify in two cases:
 //   - [restore.Head.Compare] ranks it as newer than the replica.
-//   - Every archive has responded with unrelated data, for example because the operator configured a different
-//     archive.
+//   - Every destination has responded with unrelated data, for example because the operator configured a
+//     different archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })

@@ -2,6 +2,9 @@
 // reads the archive, and neither joins nor contacts the cluster that writes it. The archive may be stored in
 // several destinations, such as buckets or directories.
 //
+//	destinations ─▶ newest states ─▶ choice ─▶ plan ─▶ changed pages ─▶ one transaction in the replica's WAL
+//	                concurrent polls (pure)            parallel GETs, into a temporary file
+//
 // The package repeats these steps:
 //   - Poll all destinations concurrently for their newest state.
 //   - Choose the best destination by comparing those states with each other and with the replica. Like a
@@ -21,8 +24,8 @@
 //     never applies commits that were lost in that failover.
 //   - [Status] claims that the replica was up to date at some time only if a poll or a commit's timestamp shows
 //     that it was.
-//   - After each transaction, the entire replica is verified against the checksum in the archive. This uses a
-//     table of page checksums, which is rebuilt from the file after an unclean shutdown.
+//   - After each transaction, the entire replica is verified against the checksum in the archive, if there is
+//     one. This uses a table of page checksums, which is rebuilt from the file after an unclean shutdown.
 //   - The position saved on disk is the replica's actual position or an earlier one on its timeline.
 //   - Only the saved position, the cluster ID and the epoch need to be durable. Later transactions can be
 //     downloaded again.

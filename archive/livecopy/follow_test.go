@@ -195,7 +195,8 @@ func TestFollowFaults(t *testing.T) {
 	}
 }
 
-// A replica that is updated from two archive stores stays current while either store is reachable.
+// A replica that is updated from two archive destinations keeps receiving commits while either one is
+// reachable.
 func TestFollowTwoPlaces(t *testing.T) {
 	one, two := store.NewMemory(nil), store.NewMemory(nil)
 	w := newWorld(t, one)

@@ -17,8 +17,8 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	// The unused field is true if a slow poll finished while the main loop was asleep. The loop then processes
-	// that result before it polls this store again.
+	// The unused field is true if a slow poll woke the main loop with a new result. The loop then processes
+	// that result before it polls this destination again.
 	unused bool
 	// The suspect field is true if the last poll of this archive store failed or timed out. Such a store is not
 	// waited for once another has answered.

@@ -63,8 +63,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica has the wrong checksum, and applying newer commits cannot verifiably fix it. Download the
-	// entire database.
+	// The replica has the wrong checksum. After a crash, it may just be ahead of its recorded position, which
+	// applying newer commits would fix. Here there are no newer commits, or no checksum to verify the result,
+	// so download the entire database.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}

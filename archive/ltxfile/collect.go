@@ -24,9 +24,12 @@ const collectInMemory = 16 << 20
 var ErrPageSize = errors.New("page size has changed")
 
 // Collector merges consecutive transactions or LTX files into one LTX file that has the newest version of each
-// page. It collects pages in memory. When they reach collectInMemory bytes, it moves them to an unnamed
-// temporary file, sorted by page number. [Collector.Build] then merges all collected pages, optionally on top
-// of an existing snapshot.
+// page. It collects pages in memory, in a batch. When the batch reaches collectInMemory bytes, it is written to
+// an unnamed temporary file as a run, which is a sequence sorted by page number. [Collector.Build] then merges
+// all collected pages, optionally on top of an existing snapshot.
+//
+//	Add, Add, … ─▶ batch ─▶ runs ─┬─▶ Build ─▶ File
+//	                     snapshot ┘
 //
 // A Collector is not safe for concurrent use, and the caller must close it.
 type Collector struct {
@@ -167,8 +170,11 @@ func (c *Collector) put(no uint32, data []byte) error {
 	return nil
 }
 
-// flush moves the pages in memory to the temporary file, sorted by page number. Where possible, it extends the
-// previous sorted sequence in the file, so that fewer sequences need merging later.
+// flush moves the pages in memory to the temporary file, as a sequence sorted by page number. Such a sequence
+// is called a run.
+//
+// Where possible, flush extends the previous run, so that fewer runs need merging later. A run is not extended
+// if the database has shrunk since the run was written.
 func (c *Collector) flush() error {
 	if len(c.batch) == 0 {
 		c.resetBatch()

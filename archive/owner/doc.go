@@ -12,6 +12,8 @@
 // and the old token, so that a node with either token recognizes the archive. Later, [Retire] removes the old
 // token's proof.
 //
+//	proof: old ── Share ──▶ proof: new, also: old ── Retire ──▶ proof: new
+//
 // If all nodes are lost, a new cluster can be bootstrapped from the archive. It keeps the old cluster's ID, but
 // uses only epochs above a minimum that it records in cluster.json ([Owner.Floor]). If nodes of the old cluster
 // come back, that minimum locks them out of the archive.

@@ -32,12 +32,13 @@ type Expect struct {
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
 // it before writing to the archive.
 //
-// A cluster can be replaced by a new one that is restored from the archive under the same cluster ID. The
+// A cluster can be replaced by a new one that is bootstrapped from the archive under the same cluster ID. The
 // argument named began, the cluster's very first epoch, tells the two apart; see [Owner.Floor]. The current
 // epoch cannot do that, because "lsnode recover" can raise it in the old cluster too.
 //
 // ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
-// starts a replacement cluster. It also records each new epoch, which makes a concurrent [Owner.Renew] fail.
+// bootstraps a replacement cluster. It also records each new epoch, which makes a concurrent [Owner.Renew]
+// fail.
 //
 // In addition to the errors of Claim, ClaimForEpoch can return these:
 //   - [ErrOutlived], if another cluster with the same ID has taken over the archive.

@@ -282,8 +282,8 @@ func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 // Adopt durably transfers the archive from its current owner, as returned by [Read], to the given cluster. The
 // previous owner fails its next ownership check.
 //
-// Adopt fails if the ownership record has changed in the meantime. The error wraps [store.ErrChanged], or is a
-// [*ForeignError] if a third cluster took over.
+// If that owner has changed cluster.json in the meantime, the error wraps [store.ErrChanged]. If a third
+// cluster took over, the error is a [*ForeignError].
 func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []byte) error {
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }

@@ -56,8 +56,8 @@ type Request struct {
 // value is ready to use. It is not safe for concurrent use.
 type Tail struct {
 	request Request
-	// probed is true if the latest search for new segments tested likely file names instead of listing the
-	// directory.
+	// probed is true if the current poll tested likely file names instead of listing the directory.
+	// [Tail.Finish] resets it.
 	probed bool
 
 	grew     time.Time // when a poll last found a new segment
