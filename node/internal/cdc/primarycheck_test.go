@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// If a receiver of row changes is configured on a follower but not on the primary, the follower must report
-// which option the primary lacks. The report must not carry over to the next primary.
+// A sink is a receiver of row changes. If a sink is configured on a follower but not on the primary, the
+// follower must report which option the primary lacks. The report must not carry over to the next primary.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

@@ -160,8 +160,8 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 // follows reports whether a client that stopped at pos can continue with the change log entry h without missing
 // any row changes. h must be the first entry that ends after pos.
 //
-// Commits that change no rows may have no entry, so h can start later than pos. In that case pos must be in
-// this node's transaction log, which proves that no failover lost it.
+// Commits that change no rows may have no entry, so there can be commits between pos and the start of h. In
+// that case pos must be in this node's transaction log, which proves that no failover lost it.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

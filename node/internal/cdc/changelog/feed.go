@@ -42,8 +42,8 @@ type Database interface {
 	// CanPause reports whether recording row changes may pause at the given position while no client is reading
 	// them.
 	//
-	// It may return true only if other nodes also have the later transactions, in case this node fails. This
-	// node must keep those transactions until recording resumes.
+	// It may return true only while later transactions are being replicated to another node, in case this node
+	// fails. This node's transaction log must retain those transactions until recording resumes.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
@@ -256,8 +256,8 @@ func (f *Feed) open(ctx context.Context) error {
 	return nil
 }
 
-// install makes c the copy of the database from which row changes are computed. The tracker, position and time
-// arguments must match c.
+// install makes c the private copy of the database, from which row changes are computed. The tracker and
+// position arguments must match c.
 //
 // The first call also makes the change log available to waiting readers.
 func (f *Feed) install(l *store, c *privateCopy, tracker *rows.Tracker, at walstream.Position, when time.Time) {

@@ -118,8 +118,8 @@ type reader struct {
 	// skip is the number of events to skip at the start of the next transaction, because the consumer was
 	// already past them when it reconnected.
 	skip int
-	// sent counts the events of the current transaction that the client has received, including any from before
-	// it reconnected. The client gets an end-of-transaction event only if this count is above zero.
+	// sent counts the current transaction's events that were sent to the client, or skipped because the client
+	// resumed after them. The client gets an end-of-transaction event only if this count is above zero.
 	sent  int
 	event int // number of the last event read in the current transaction
 }
@@ -274,7 +274,7 @@ func (r *reader) sendPart(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The client received this event before it reconnected. Count it anyway, because the
+			// The client was already past this event when it reconnected. Count the event as sent, because the
 			// end-of-transaction event is sent only if the count is above zero.
 			r.sent++
 			continue

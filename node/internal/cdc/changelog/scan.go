@@ -9,8 +9,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/rows"
 )
 
-// scanPos tracks the progress of sending a database's existing rows to a client. Normally all tables are sent,
-// in name order. If backfill is set, only selected tables are sent.
+// scanPos tracks the progress of a snapshot, which sends a database's existing rows to a client. Normally all
+// tables are sent, in name order. If backfill is set, only selected tables are sent.
 //
 // A scanPos is immutable once it is in use, so comparing pointers detects a change.
 type scanPos struct {
@@ -27,12 +27,12 @@ type scanPos struct {
 	queue []string
 }
 
-// maxQueueBytes keeps event IDs short. A client can ask to receive some tables again, and their names are then
-// stored in its event IDs. If the names exceed this size, it receives all its tables instead.
+// maxQueueBytes keeps event IDs short. When tables are queued for resending to a client, their names are stored
+// in its event IDs. If the names exceed this size, the client receives all its tables instead.
 const maxQueueBytes = 160
 
-// pending reports whether the given table is still waiting its turn to be copied to a client. Changes to such a
-// table need not be sent, because the copy will include them. p may be nil.
+// pending reports whether a snapshot has yet to start sending the given table's existing rows to the client.
+// Changes to such a table need not be sent, because those rows will include them. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -43,7 +43,8 @@ func (p *scanPos) pending(table string) bool {
 	return rows.Fold(table) > p.table
 }
 
-// The reading method reports whether the given table is currently being copied to a client. p may be nil.
+// The reading method reports whether a snapshot is currently sending the given table's rows to the client. p
+// may be nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
 // enter returns a copy of p that points to the start of the given table. The name must be in lower case.

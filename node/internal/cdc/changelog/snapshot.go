@@ -28,8 +28,8 @@ type snapshotChunk struct {
 	events []snapshotEvent
 }
 
-// snapshotEvent is one row or table definition that is sent while a database's content is copied to a client.
-// It also records how far the copying has progressed.
+// snapshotEvent is one row or table definition in a snapshot, which sends a database's existing rows to a
+// client. It also records where the snapshot continues after this event.
 type snapshotEvent struct {
 	kind string
 	data []byte
@@ -63,8 +63,8 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		// One of the changes just sent, such as a table rename, affects which rows the client needs next.
-		// Discard this batch of rows; the next call reads a new one.
+		// One of the transactions just processed, such as a table rename, affects which rows the client needs
+		// next. Discard this batch of rows; the next call reads a new one.
 		return nil
 	}
 	for _, e := range next.events {
@@ -83,12 +83,12 @@ func (r *reader) sendChunk(ctx context.Context) error {
 // Completed returns the event that ends a snapshot, with the given ID.
 func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []byte("{}")} }
 
-// errNoCopy means that a [Feed] cannot read table rows at the moment, because it is reopening or rebuilding its
-// own copy of the database.
+// errNoCopy means that a [Feed] cannot read table rows at the moment. Its private copy of the database is
+// closed, for example after an error or during a rebuild.
 var errNoCopy = errors.New("the private copy is being created")
 
-// readChunk reads the next batch of table rows to copy to a client. The change log cannot advance during the
-// call, so the rows reflect exactly the changes logged so far.
+// readChunk reads the next batch of existing rows to send to a client. It holds f.mu, so the rows reflect
+// exactly the changes logged so far.
 func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -54,9 +54,9 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 	return appendNames(nil, names)
 }
 
-// typesOf returns a JSON object that gives the SQLite type of each column whose JSON value is misleading. For
-// example, a very large integer is written as a JSON string and would pass for text. Text that is written as
-// base64 would pass for a blob.
+// typesOf returns a JSON object that maps column names to SQLite types. It lists two kinds of column. A number
+// that is written as a JSON string would otherwise pass for text. Text that is written as base64 would
+// otherwise pass for a blob.
 func typesOf(all []columnForm) []byte {
 	var types object
 	for _, c := range all {
