@@ -301,8 +301,8 @@ func TestBatch(t *testing.T) {
 
 // A client can save SQL text on the server and reuse it in later requests.
 //
-// A later request might write, so the text must be saved on the primary. A follower keeps such text only within
-// one request.
+// If the client has write permission, a later request might write with that text. A follower therefore refers
+// the client to the primary, unless the text is needed for only one request.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

@@ -129,8 +129,8 @@ func (r *request) beforeWrite() error {
 func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, error) {
 	c, open, write := r.conn, r.inTransaction(), !s.readonly && !s.explain
 	if r.oldTxn && s.kind != kindTransaction {
-		// This statement reads within a transaction that is already open on this node. The request can no
-		// longer be forwarded to the primary, which would see different data.
+		// This statement runs in a transaction that an earlier request started on this node. The request can no
+		// longer be repeated on another node, which would see different data.
 		r.cannotMove = true
 	}
 	if err := r.ready(s, q, write, out); err != nil {
@@ -177,8 +177,8 @@ func (r *request) run(s *stmt, q *hrana.Stmt, out output) (*hrana.StmtResult, er
 	return result, nil
 }
 
-// The ready method gets a statement ready to run. It waits for other writers if the statement writes, binds the
-// arguments, and reserves memory for the result's column names.
+// The ready method gets a statement ready to run. It waits for other writers if the statement writes, and binds
+// the arguments. It also reserves memory for any column names that the response will include.
 func (r *request) ready(s *stmt, q *hrana.Stmt, write bool, out output) error {
 	if write {
 		if err := r.beforeWrite(); err != nil {

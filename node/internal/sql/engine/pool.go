@@ -50,8 +50,10 @@ func (p *pool) setMemory(bytes int64) {
 	}
 }
 
-// observation caches the result of calling stat on a database's files. Requests that were already waiting at
-// the time of those calls can reuse it.
+// observation caches the result of calling stat on a database's files.
+//
+// The arrival field is the sequence number of the request that made those calls. Requests with the same or a
+// lower number had already arrived by then, so they can reuse the result.
 type observation struct {
 	path    string
 	files   fileIDs

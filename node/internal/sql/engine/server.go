@@ -29,7 +29,7 @@ type Server struct {
 	// streams holds the client sessions that the server retains between requests, keyed by stream ID. A session
 	// is removed while a request uses it.
 	streams map[string]*stream
-	// streaming records which stored client sessions are busy streaming rows, keyed by session ID. Each channel
+	// streaming records which stored client sessions are busy streaming rows, keyed by stream ID. Each channel
 	// is closed when the streaming ends, which wakes the client's next request.
 	streaming map[string]chan struct{}
 	// textBytes is the total size of the SQL text that idle clients have saved on this server for reuse.
@@ -117,7 +117,7 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 	// A read-only client may have saved SQL text on this node for reuse. The primary lacks that text, so do not
 	// forward the request there.
 	//
-	// Clients that may write save their text on the primary in the first place.
+	// Clients that may write normally save their text on the primary in the first place.
 	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
@@ -164,8 +164,8 @@ func (r *request) admit(p *hrana.Pipeline) error {
 
 // undo restores the client's session to its state before the request, so that the request can be retried.
 //
-// If the session already had an SQLite connection, undo closes the session instead. A retry rebuilds it from
-// the session token that the client sends.
+// If the session already had an SQLite connection, undo discards the session instead, because its transaction
+// has ended. A retry rebuilds the session from the baton, the token that the client sends with each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

@@ -104,8 +104,8 @@ func (s session) baton(node string, transaction bool) hrana.Baton {
 	return b
 }
 
-// sessionOf decodes a client's pragma settings and counters from its session token. Clients can forge tokens,
-// so unknown pragmas and invalid values are ignored.
+// sessionOf decodes a client's pragma settings and counters from its baton, the token that it sends with each
+// request. Clients can forge batons, so unknown pragmas and invalid values are ignored.
 func sessionOf(b hrana.Baton) (s session) {
 	for pair := range strings.SplitSeq(b.State, ",") {
 		key, value, _ := strings.Cut(pair, "=")

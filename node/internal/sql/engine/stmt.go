@@ -82,8 +82,9 @@ func (c *conn) prepare(text script) (_ *stmt, rest script, err error) {
 // change only when it runs a statement. Preparing a statement against the old schema could fail or report the
 // wrong columns.
 //
-// The check runs once each time the connection is borrowed from the pool. It is skipped inside a transaction,
-// because its read would fix the transaction's snapshot before the client's first statement does.
+// One successful check suffices until the connection is next borrowed from the pool. The check is skipped
+// inside a transaction, because its read would fix the transaction's snapshot before the client's first
+// statement does.
 func (c *conn) checkSchema() {
 	if !c.schemaChecked && c.autocommit() {
 		// An error need not be returned here. If the schema cannot be read, the client's own statement fails in

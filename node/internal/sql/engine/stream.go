@@ -75,10 +75,10 @@ func (s *Server) disconnect(st *stream) {
 	s.releaseTurn(st)
 }
 
-// checkOut returns the session that a client's session token refers to. The caller has exclusive use of the
-// session until it hands the session back.
+// checkOut returns the client session that a baton refers to. A baton is the token from the client's previous
+// response. The caller has exclusive use of the session until it calls [Server.checkIn] or [Server.putBack].
 //
-// An unknown session is rebuilt from the token, with any open transaction marked as lost.
+// An unknown session is rebuilt from the baton, with any open transaction marked as lost.
 //
 // If the session is still streaming rows for an earlier request, checkOut waits, and returns errBusy on
 // timeout.
@@ -134,10 +134,10 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn releases a client's session after a request. It returns a token with which the client resumes the
-// session, or nil if the session is closed.
+// checkIn releases a client's session after a request. It returns a baton, the token with which the client
+// resumes the session. It returns nil if the session is closed.
 //
-// The server stores the session only if the token alone is not enough to rebuild it.
+// The server stores the session only if the baton alone is not enough to rebuild it.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
@@ -159,8 +159,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack releases a client's session after a request. Unlike [Server.checkIn], it issues no new session token,
-// so the client keeps using its old one.
+// putBack releases a client's session after a request. Unlike [Server.checkIn], it issues no new baton, the
+// token that resumes the session. The client keeps using its old baton.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {

@@ -67,8 +67,8 @@ type step struct {
 // plan builds the request for a batch, and maps each step of the request to its statement. Each statement runs
 // only if the previous one succeeded.
 //
-// After statements such as BEGIN and COMMIT, plan adds a "SELECT 1" with the condition is_autocommit. If that
-// query runs, the shell knows that no transaction is open.
+// After statements such as BEGIN and COMMIT, plan adds a probe: a "SELECT 1" with the condition is_autocommit.
+// If the probe runs, the shell knows that no transaction is open.
 func (b batch) plan() (*hrana.Batch, []step) {
 	var (
 		request  hrana.Batch

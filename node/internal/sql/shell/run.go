@@ -27,7 +27,7 @@ type statementError struct {
 	at  statement
 	err error
 	// lastUnknown is the last statement of a failed request whose changes may or may not have been committed.
-	// It is nil for other failures.
+	// The at field is then the request's first statement. For other failures, lastUnknown is nil.
 	lastUnknown *statement
 }
 
@@ -136,8 +136,8 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		// This entry comes from a helper query that the shell marked to run only outside a transaction. Any
-		// result, even an error, shows that no transaction is open.
+		// This entry comes from a probe, an extra query that the shell marked to run only outside a
+		// transaction. Any result, even an error, shows that no transaction is open.
 		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":

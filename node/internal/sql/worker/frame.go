@@ -19,8 +19,8 @@ const (
 	// The node sends the next five frame kinds to its SQL worker process. The first three are requests, each
 	// with a new call ID.
 	kindRun byte = iota // an encoded Task, followed by the pipeline
-	// kindDrain makes the worker finish its open transactions before the node gives up the primary role. It has
-	// no payload.
+	// kindDrain makes the worker wait for its open transactions to finish, before the node gives up the primary
+	// role. It has no payload.
 	kindDrain
 	// kindForget makes the worker close its connections to a database. The payload is the database's path, or
 	// empty for all databases.

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timerSlack is how late Linux may wake a sleeping thread of the SQL worker process. A value above the default
-// of 50 µs saves CPU time on small hosts; see [startProcess].
+// timerSlack is how late Linux may wake a sleeping thread of the SQL worker process on a host with one or two
+// cores. A value above the default of 50 µs saves CPU time there; see [startProcess].
 const timerSlack = 500 * time.Microsecond
 
 // startProcess starts the worker process. On a host with one or two cores, it raises the process's timer slack,

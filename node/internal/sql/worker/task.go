@@ -10,7 +10,8 @@ import (
 
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	// Node is the ID of this node. It is put into session tokens to route a client's next request back here.
+	// Node is the ID of this node. The worker can put it into a baton, the token that a client sends with its
+	// next request. That routes the request back here.
 	Node string
 	Path string // Path of the database file.
 	// Primary is set if this node is the primary. Otherwise, writes are rejected or referred to the primary

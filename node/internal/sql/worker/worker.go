@@ -92,8 +92,8 @@ type Response struct {
 // Run sends a list of SQL requests to the worker process, starting the process if necessary. After any error
 // other than [ErrUnavailable], the SQL may or may not have taken effect.
 //
-// The callback can veto the call by returning false. It runs under the same lock as Kill, so a veto followed by
-// Kill reliably stops all SQL.
+// If the callback returns false, Run sends nothing and returns ErrUnavailable. The callback runs under the same
+// lock as Kill. To stop all SQL reliably, make the callback return false and then call Kill.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {
