@@ -93,7 +93,8 @@ func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error
 // by applying, as one transaction, whatever earlier runs received but may not have applied. It then applies new
 // transactions until it reaches the total given in its last argument.
 //
-// Only the final run shuts down cleanly. Earlier runs wait for the test to kill them.
+// If the test has more transactions than that total, the process then waits to be killed. Otherwise it shuts
+// down cleanly.
 func applierRole(args []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

@@ -210,9 +210,11 @@ func sameFile(a, b *os.File) bool {
 }
 
 // lockOut keeps SQLite clients away from a file that failed to open as a database, for example a damaged file.
+// It does nothing if the file is missing, not regular or exclusively locked, or if the open error is not a
+// [*sqlitedb.Refusal].
 //
-// Even on success it returns the given open error, joined with [sqlitefile.ErrRevoked]. Only an empty file from
-// [CreatePlaceholder] yields nil, because it is already read-only.
+// After a successful lockout it still returns the open error, joined with [sqlitefile.ErrRevoked]. A
+// placeholder from [CreatePlaceholder] yields nil, because it is already read-only.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:

@@ -177,7 +177,8 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 }
 
 // Unfence makes the database writable again and releases the write lock. It returns the WAL location at which
-// new commits will start. Connections that became read-only must be reopened before they can write.
+// new commits will start. Connections that became read-only must be reopened before they can write. If the
+// read-only flag cannot be cleared, the database stays fenced.
 //
 // Unfence does not fsync the WAL. Until an application commits durably, a power loss can undo the change and
 // lose recently replicated transactions.

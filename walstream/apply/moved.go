@@ -3,9 +3,9 @@ package apply
 import "github.com/lsnode/lsnode/walstream"
 
 // Previous returns the last position saved on disk, even if the database file has since been moved or replaced.
-// It returns zero if applications may have written to the database since.
-//
 // sameInode reports whether the file's inode number is unchanged since that save.
+//
+// If applications may have written to the database since, Previous returns a zero position and false.
 func (r *Replica) Previous() (at walstream.Position, sameInode bool) {
 	r.record.Lock()
 	defer r.record.Unlock()

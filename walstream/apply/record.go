@@ -92,7 +92,8 @@ func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd records on disk that a program has modified the database file without using SQLite.
+// NoteOdd records on disk that the database file has content that no application committed. For example, a
+// program may have written to the file without using SQLite.
 //
 // The replica's position becomes unknown, so replication cannot resume until [Replica.Settle] or
 // [Replica.Repair] sets a position.

@@ -54,7 +54,8 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 }
 
 // TestWrittenOverIsLeftAlone copies another database over a replica. Background checkpoints must not modify
-// that database, so that it can be saved for the operator.
+// that database. Otherwise a node would mistake it for a damaged replica and repair it, instead of saving it in
+// quarantine.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

@@ -105,8 +105,8 @@ const (
 	StartUnfenced
 	// StartClean means that the replica is exactly at the recorded position.
 	StartClean
-	// StartCrashed means that the previous process crashed, but the host did not reboot. The replica may be
-	// ahead of its saved position.
+	// StartCrashed means that the previous process recorded no clean shutdown, but the host did not reboot. The
+	// replica may be ahead of its saved position.
 	//
 	// The caller's transaction log has every transaction since the saved position. To recover, merge them and
 	// apply them as one.
@@ -197,7 +197,7 @@ type Replica struct {
 	}
 }
 
-// Open opens a replica and loads its saved position. It does not lock or modify the database. Call
+// Open opens a replica and loads its saved position. It does not lock the database or change its content. Call
 // [Replica.Fence] before applying transactions.
 func Open(c Config) (_ *Replica, err error) {
 	c = c.withDefaults()
@@ -332,8 +332,8 @@ func (r *Replica) setApplied(pos walstream.Position) {
 // Replica holds SQLite's write lock.
 func (r *Replica) Sync(ctx context.Context) error { return r.recordPosition(ctx, false) }
 
-// Close releases SQLite's write lock, but does not make the database writable. If it held the lock, it first
-// saves the replica's position, if known, and records a clean shutdown.
+// Close releases SQLite's write lock, but does not make the database writable. If the Replica holds the lock
+// and knows its position, Close first saves that position and records a clean shutdown.
 //
 // [Replica.Run] must have returned. The Replica cannot be used afterwards.
 func (r *Replica) Close(ctx context.Context) error {

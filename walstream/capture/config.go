@@ -32,7 +32,8 @@ type Config struct {
 	// Start is the position of the last transaction in this node's transaction log, or zero if that log is
 	// empty.
 	Start walstream.Position
-	// Place is the location in the WAL at which the previous capture stopped, or zero if it is unknown.
+	// Place is the location in the WAL that corresponds to the position Start, or zero if it is unknown.
+	// [Capture.Resume] continues reading from there.
 	Place walstream.Place
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
 	// transaction.
@@ -132,7 +133,8 @@ var (
 type Discontinuity struct {
 	What string
 	// SameFile is true if the database file has not been replaced, and the host has not rebooted, since the
-	// last captured commit. The file should then still contain every captured commit.
+	// last captured commit. The database then still contains every captured commit, unless the file was
+	// overwritten in place.
 	SameFile bool
 }
 
