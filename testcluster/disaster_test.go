@@ -26,10 +26,11 @@ type archived struct {
 	*world
 	url, dir string
 	token    string // path of the saved copy of the cluster token
-	// base holds the paths of files that list the commits made before the test last destroyed the cluster. All
-	// of those commits are in the archive.
+	// base holds the paths of files that list commits known to be in the archive. TestDisaster sets it each
+	// time it destroys the cluster.
 	base []string
-	// The before field is the number of test writers that were started before the cluster was last destroyed.
+	// The before field is the number of test writers that were started before TestDisaster last destroyed the
+	// cluster.
 	before int
 }
 
@@ -127,8 +128,9 @@ func (a *archived) waitArchived(n *testcluster.Node) string {
 	return s.Archived(testcluster.DatabaseName).TXID
 }
 
-// archivedRecords waits for the archive to catch up, and returns the paths of files that list the test's
-// archived commits. These include archived commits from before the cluster was last destroyed.
+// archivedRecords returns the paths of files that list commits known to be in the archive. It copies each test
+// writer's list of commits, and then waits for the archive to catch up. The result also covers archived commits
+// from before TestDisaster destroyed the cluster.
 func (a *archived) archivedRecords(n *testcluster.Node) (copies []string) {
 	a.t.Helper()
 	copies = slices.Clone(a.base)

@@ -385,8 +385,8 @@ func TestExtensionConnections(t *testing.T) {
 	w.must(n.Start())
 	c.want(1, "majority", "SELECT lsnode_commit_waits('majority', 60)")
 	c.want(1, "", "INSERT INTO t VALUES(7)") // The commit blocks until the restarted node confirms it.
-	// lsnode_sync must succeed and return a commit identifier. Success means that a quorum has all of this
-	// connection's earlier commits, including the one made while the node was down.
+	// lsnode_sync must succeed and return a bookmark, which identifies a commit. Success means that a quorum
+	// has all of this connection's earlier commits, including the one made while the node was down.
 	if r := c.run(1, "SELECT lsnode_sync()"); !strings.HasPrefix(r.String(), "lsb1-") {
 		t.Errorf("sync: %s", r)
 	}

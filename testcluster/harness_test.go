@@ -250,8 +250,8 @@ func (w *world) pause(most time.Duration) {
 // checkSingleWriter fails the test if two nodes were writable at the same time. It reads one file per node,
 // which records when test writes succeeded there.
 //
-// To avoid passing vacuously, it also requires at least two primaries, and at least that many recorded periods
-// of writing.
+// To avoid passing vacuously, it also requires that the test has seen at least two primaries. The files must
+// record at least as many writable periods as there were primaries.
 func (w *world) checkSingleWriter(notes map[*testcluster.Node]string) {
 	w.t.Helper()
 	if len(w.primaries) < 2 {

@@ -140,8 +140,8 @@ func (a *archived) rollBackUnderLoad(by string) {
 }
 
 // checkPreRollbackState checks that the archive can still restore the database as it was before a rollback. It
-// restores to txid, the last commit before the rollback. The result must contain the commits that the rollback
-// undid.
+// restores to txid, the last commit before the rollback. The result must contain the given commits, which the
+// writers recorded before the rollback.
 func (a *archived) checkPreRollbackState(txid string, undone *oracle.Record) {
 	a.t.Helper()
 	path := filepath.Join(a.t.TempDir(), "left.db")

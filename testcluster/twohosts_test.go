@@ -30,8 +30,8 @@ func twoHostOptions() testcluster.Options {
 	return testcluster.Options{Size: 2, Args: append([]string{"--archive-votes"}, calm...)}
 }
 
-// waitVoting waits until a two-host cluster can survive the loss of either host, with the archive's object
-// store as tiebreaker. It returns the primary and the other node.
+// waitVoting waits until a two-host cluster can survive the loss of either host, with the archive as the third
+// voter. It returns the primary and the other node.
 func (a *twoHosts) waitVoting() (primary, other *testcluster.Node) {
 	a.t.Helper()
 	a.must(a.WaitSettled(a.ctx))

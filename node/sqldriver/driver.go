@@ -40,8 +40,9 @@ type wrapped struct {
 	driver.Driver
 	wait   func(context.Context) error
 	opened atomic.Int64 // number of connections opened so far
-	// staleUpTo is the number of the newest connection that must be discarded; connections are numbered as they
-	// are opened. A connection used on a follower stays read-only even after the node becomes primary.
+	// staleUpTo marks old connections as stale. Connections are numbered as they are opened, and those up to
+	// this number are discarded. A connection used on a follower stays read-only even after the node becomes
+	// primary.
 	staleUpTo atomic.Int64
 }
 

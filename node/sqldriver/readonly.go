@@ -15,8 +15,8 @@ var reportingPragmas = []string{
 	"QUICK_CHECK", "TABLE_INFO", "TABLE_LIST", "TABLE_XINFO",
 }
 
-// connectionPragmas lists pragmas that change no rows, so the driver does not wait for replication after them.
-// Such a wait would fail on a follower.
+// connectionPragmas lists pragmas that change no rows. If one runs as a query, the driver does not wait for
+// replication afterward, because that wait would fail on a follower. Exec does not consult this list.
 var connectionPragmas = []string{
 	"ANALYSIS_LIMIT", "AUTOMATIC_INDEX", "BUSY_TIMEOUT", "CACHE_SIZE", "CACHE_SPILL", "CASE_SENSITIVE_LIKE",
 	"CELL_SIZE_CHECK", "CHECKPOINT_FULLFSYNC", "DEFER_FOREIGN_KEYS", "FOREIGN_KEYS", "FULLFSYNC", "HARD_HEAP_LIMIT",

@@ -21,8 +21,9 @@ type pair struct {
 	proxy *s3server.Proxy
 }
 
-// The method two runs the benchmark for two-host clusters, which use an S3 bucket as tiebreaker. It measures
-// failover time, commit rate with one host down, and the number of S3 requests.
+// The method two runs the benchmark for two-host clusters, in which the archive, an S3 bucket, is the third
+// voter. It measures failover time, the rate of durable commits with one host down, and the number of S3
+// requests.
 func (b *bench) two(ctx context.Context) error {
 	if why := b.lacks("run", "--archive-votes"); why != "" {
 		return &skipError{why}

@@ -166,9 +166,9 @@ func (s *scenario) collectQuarantined(ctx context.Context, n *testcluster.Node, 
 	return nil
 }
 
-// collectReplaced adds the contents of a node's old database files to the test history. When lsnode finds an
-// unrelated file at a replica's path, it renames that file to *.replaced-*. Such a file may hold commits that
-// exist nowhere else.
+// collectReplaced adds the contents of a node's old database files to the test history. These are files that
+// lsnode renamed to *.replaced-* to make room for a replica. Such a file may hold commits that exist nowhere
+// else.
 func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, database string,
 	crcs map[oracle.Key]uint32) error {
 	files, err := filepath.Glob(n.DB(database) + ".replaced-*[0-9]")
@@ -178,8 +178,8 @@ func (s *scenario) collectReplaced(ctx context.Context, n *testcluster.Node, dat
 	for _, path := range files {
 		rows, err := oracle.Rows(ctx, path)
 		if err != nil {
-			// Skip the file. lsnode renames whatever it finds in a replica's place, so this may not be a
-			// database.
+			// Skip an unreadable file. A file that lsnode renamed to make room for a replica need not be a
+			// valid database.
 			continue
 		}
 		c := history.Copy{Node: n.Name, Database: database, Entry: filepath.Base(path)}

@@ -290,7 +290,8 @@ func (a *injector) makeHotBackup(d *displacementTarget) error {
 }
 
 // foreignWorker is the index reserved for the test writer that commits to database files outside the cluster.
-// It lets the checks recognize that writer's commits.
+// It lets the checks recognize that writer's commits. It is the highest index that fits in the last two digits
+// of a writer ID; see [scenario.worker].
 const foreignWorker = 98
 
 func isForeignWorker(worker int64) bool { return worker%100 == foreignWorker+1 }
@@ -309,8 +310,8 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 
 // awaitMarkerCommit waits for a new row to reach every node, and returns its key.
 //
-// The test later replaces a replica with an older backup. When this row reappears, lsnode has repaired the
-// replica.
+// The caller then injects a fault that removes or replaces a node's database files. When this row reappears on
+// that node, lsnode has repaired the database.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)

@@ -6,8 +6,8 @@ import (
 )
 
 // Baton is the token that a client sends with each request to continue its SQL session, which the protocol
-// calls a stream. It names the stream and the node that serves it. It also carries enough state for any other
-// node to take the stream over.
+// calls a stream. It names the stream and the node that serves it. It also carries the state that another node
+// needs to take the stream over. An open transaction does not move with it.
 //
 // A baton is not signed: stream IDs cannot be guessed, and a client that alters its own baton affects only
 // itself.

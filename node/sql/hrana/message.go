@@ -209,8 +209,9 @@ func (p *Pipeline) inTransaction() bool {
 
 // Failed returns a response in which every request failed with e.
 //
-// If the client may be in a transaction, the new session token makes later statements fail until ROLLBACK. This
-// keeps the rest of the transaction from committing on its own.
+// The response includes a new [Baton], the token that the client sends with its next request. If the client may
+// be in a transaction, that baton makes later statements fail until ROLLBACK. This keeps the rest of the
+// transaction from committing on its own.
 func (p *Pipeline) Failed(e *Error) Answer {
 	before := ParseBaton(p.Baton)
 	next := NewBaton("", p.inTransaction(), before.NoKeys)
