@@ -31,8 +31,8 @@ func New(s *dbfile.Shared, name, path, dir string, counts *metrics.Database, mov
 	return d
 }
 
-// syncOverlap is how long new sync requests wait for a running sync before they start another. Waiting lets
-// them share one round trip to the quorum.
+// syncOverlap is how long a sync may run before the next one starts alongside it. A sync waits until a quorum
+// has the commits on disk. Requests that arrive in the meantime share the next sync, and thus one round trip.
 const syncOverlap = time.Millisecond
 
 // ErrNoSource indicates that no other reachable node has any data for a database.

@@ -57,8 +57,8 @@ func (r *Primary) handleDisplaced(ctx context.Context, c *capture.Capture, reaso
 		return r.refuse(reason)
 	}
 	d.RemoveStaleWAL()
-	// If the WAL is unusable, there are no last commits to pass to a successor. Step down immediately, without
-	// a switchover.
+	// If the open files are damaged, the last commits cannot be read and passed to a successor. Step down
+	// immediately, without a switchover.
 	if d.File.Check() != nil {
 		return r.refuse(reason)
 	}
@@ -74,9 +74,9 @@ var errWALLost = errors.New("the -wal or -shm file was removed or damaged; appli
 const lostWALWait = 2 * time.Second
 
 // drainLostWAL tries to rescue the last commits after someone has deleted the -wal or -shm file, which this
-// process still has open. On success, it makes the database read-only.
+// process still has open. It appends them to the transaction log and then makes the database read-only.
 //
-// Commits that it cannot rescue are left for recovery to set aside.
+// Commits that it cannot rescue are left for the later recovery to quarantine.
 func (r *Primary) drainLostWAL(ctx context.Context, c *capture.Capture) {
 	d := r.Database
 	d.Progress.SetState(api.StateRefused, errWALLost)
@@ -108,8 +108,8 @@ func (r *Primary) refuse(reason error) error {
 // handOver tries a switchover because this primary's database file has damaged pages. A node cannot repair its
 // file while it is primary.
 //
-// A non-nil error makes the caller step down. handOver returns nil if no other node can take over and the local
-// transaction log cannot repair the pages.
+// If the switchover succeeds or the local transaction log can repair the pages, handOver returns an error that
+// ends this node's term. Otherwise this node stays primary and tolerates the damage.
 func (r *Primary) handOver(ctx context.Context, c *capture.Capture, wrong *capture.Rewritten) error {
 	d := r.Database
 	// Replication stops when it detects damaged pages. Tell it to tolerate these, so that new commits still

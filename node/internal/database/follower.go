@@ -39,8 +39,8 @@ const inboxSize = 256
 type Upstream struct {
 	Epoch walstream.Epoch
 	Line  state.Line
-	// The Now function returns the cluster's current history of epochs, including databases that were added
-	// during this term. If it is nil, the Line field is used.
+	// The Now function returns the cluster's current timeline, which is its history of epochs. The result
+	// includes databases that were added during this term. If Now is nil, the Line field is used.
 	Now     func() state.Line
 	Primary string                        // ID of the primary
 	Dial    func(node string) pull.Dialer // returns a dialer for pulling from the given node
@@ -167,8 +167,9 @@ func (f *Follower) runOnce(ctx context.Context) error {
 	}
 	release()
 	if forceRepair {
-		// A repair was requested. Overwriting the file is safe, because Settle has already backed up any
-		// commits that only this node has. A file that cannot be repaired is renamed instead.
+		// A repair was requested. Overwriting the file is safe, because Settle has already saved in the
+		// quarantine directory any commits that the cluster lacks. A file that cannot be repaired is renamed
+		// instead.
 		repair, err = true, f.Database.replaceUnopenable(ctx, err)
 	}
 	switch {
@@ -323,8 +324,8 @@ func (f *Follower) handleMessage(ctx context.Context, m arrival) error {
 	return nil
 }
 
-// receive appends a transaction to the log and then applies it to the replica. Pass the transaction's encoded
-// form if it is available, and nil otherwise.
+// receive appends a transaction to the log and then applies it to the replica. The transaction must start where
+// the log ends. Pass its encoded form if that is available, and nil otherwise.
 //
 // It fails if this node has joined an election for an epoch newer than the given one.
 func (d *Database) receive(ctx context.Context, authority walstream.Epoch, txn *walstream.Txn, record []byte) error {

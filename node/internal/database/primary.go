@@ -27,7 +27,7 @@ type Session struct {
 	AfterSwitchover bool
 	Publisher       *stream.Publisher
 	// Valid reports whether this node may still accept writes. That requires an unexpired lease. It also
-	// requires that the guard, a watchdog process, has not made the databases read-only in this epoch.
+	// requires that the guard process has not made the databases read-only in this epoch.
 	Valid func() bool
 	// HandingOver is set while a switchover or clean shutdown makes the databases read-only. It tells the
 	// goroutines that replicate them not to treat that as a failure.
@@ -392,8 +392,8 @@ func (r *Primary) openOrFetch(ctx context.Context) error {
 	if r := d.Replica.Record(); !r.Mine || r.Open || !r.Position.IsZero() {
 		return nil
 	}
-	// This empty file was made read-only to await another node's data, but no node has any. Make it writable
-	// again. The Fence call only prepares for Unfence.
+	// This file has no rows and was made read-only to await another node's data. No reachable node has any, so
+	// make the file writable again. Call Fence first, because Unfence needs the write lock that Fence acquires.
 	if err := d.Replica.Fence(ctx); err != nil {
 		return err
 	}

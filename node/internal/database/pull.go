@@ -94,8 +94,8 @@ var errQuiet = errors.New("nothing more to pull")
 const followLinger = 20 * time.Millisecond
 
 // PullFrom catches up from another node. It fetches the transactions that the local log lacks, logs them and
-// applies them. It fails if the other node sends a commit that is not in the given cluster history, such as one
-// lost in a failover.
+// applies them. It fails if the other node sends a commit that is not on the given timeline, such as one lost
+// in a failover.
 //
 // The primary pushes small transactions over NATS, but large ones must be fetched. If query.Follow is set,
 // PullFrom keeps the connection open for a burst of large transactions. It returns at the first small
@@ -144,7 +144,8 @@ func (d *Database) pullBy(ctx context.Context, authority walstream.Epoch, line s
 }
 
 // onTimeline reports whether position p belongs to the cluster's history, as opposed to a branch that a
-// failover discarded. The checksum in p may be zero if it is not known yet.
+// failover discarded. The checksum in p may be zero, because a large transaction's checksum is known and
+// verified only after its pages are read.
 func onTimeline(line state.Line, name string, p walstream.Position) bool {
 	if end, ok := line.BranchPoint(name, p.Epoch); ok && p.Checksum == 0 && end.TXID == p.TXID {
 		p = end

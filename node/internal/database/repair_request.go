@@ -63,8 +63,8 @@ func (f *Follower) finishRepairs() {
 
 // startRepairs marks the pending repair requests as in progress, and reports whether there were any.
 //
-// It also returns the pages to repair, or nil for all pages. It does not merge the lists of several requests,
-// and returns nil in that case.
+// If exactly one request was pending, it also returns that request's report of damaged pages. A nil report
+// means that all pages must be checked.
 func (f *Follower) startRepairs() (found *dbfile.Report, wanted bool) {
 	select {
 	case <-f.repairRequested:

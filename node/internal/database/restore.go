@@ -70,8 +70,9 @@ func (d *Database) restoreOnce(ctx context.Context, authority walstream.Epoch, p
 		}
 		sums.Into(table)
 		made = *h
-		// Fail if the epoch is outdated, and otherwise block elections until the restore is complete. Do this
-		// after the slow download, so that elections are blocked only briefly.
+		// Fail if the epoch is outdated. Otherwise keep this node from responding to election candidates until
+		// the restore is complete. Do this after the slow download, so that an election is delayed only
+		// briefly.
 		leave, err := d.Gate.Enter(authority)
 		if err == nil {
 			release = leave

@@ -41,8 +41,9 @@ func (s *Sender) Backfill(ctx context.Context, pair Pair, tables []string) error
 	d.mu.Lock()
 	held := d.err
 	d.mu.Unlock()
-	// Delivery is paused because a column that the user wants hidden may have been renamed. Refuse to resend
-	// rows, which could reveal that column under its new name.
+	// Delivery is paused because a table or column that the user wants hidden may have been renamed. Refuse to
+	// resend rows. A resend would skip the event that reports the rename, and could reveal the values under the
+	// new name.
 	if errors.Is(held, errExclusion) {
 		return fmt.Errorf("%w: %w", ErrBackfill, held)
 	}

@@ -19,6 +19,6 @@
 // A receiver can be limited to certain tables and columns. If a table is added to that list later, from=start
 // also sends that table's existing rows. The offset includes the list, so that such additions can be detected.
 //
-// A receiver never silently misses events. If it falls behind the change log's retention, or its offset is
-// missing, it gets a "begin" event. That event tells it to discard its data, and all rows follow.
+// A receiver never silently misses events. If it falls behind the change log's retention, or its saved offset
+// is lost, it gets a "begin" event. That event tells it to discard its data, and all rows follow.
 package sink

@@ -20,9 +20,10 @@ const ifExists = "-if-exists"
 // For example, a hidden column may have been renamed.
 var errExclusion = errors.New("delivery is held to protect excluded values")
 
-// exclusion names a table or column that the user wants left out of the change stream.
+// exclusion names a table or column that the user wants left out of the change stream. It comes from an
+// exclude-table or exclude-column option, but not from their -if-exists variants.
 //
-// If nothing has that name, delivery pauses. Otherwise a typo or a rename could leak the data.
+// Delivery pauses if nothing has that name, because a typo or a rename could leak the data.
 type exclusion struct {
 	table, column string // in lower case; column is empty for exclude-table
 }
@@ -132,8 +133,8 @@ func (c *exclusionCheck) check(e changelog.Event) error {
 	return nil
 }
 
-// inspectSchema looks in the current schema for the tables and columns that the user wants hidden. A name that
-// is not found may be a typo that would leak data, so inspectSchema stores an error.
+// inspectSchema checks the sink's exclusions against the current schema. It sets c.hold if the schema cannot be
+// read. It also sets c.hold if it detects a name that matches nothing, because a typo could leak data.
 //
 // It also warns about requested tables that do not exist.
 func (c *exclusionCheck) inspectSchema() {

@@ -13,10 +13,11 @@ import (
 //
 //	ID[/BEGINS[/TAG;EPOCH;SELECTION][/complete]]
 //
-// ID is the last acknowledged event. The struct's fields explain the optional parts.
+// The uppercase parts are the fields id, begins, tag, tagEpoch and selection. The suffix is present if the
+// complete field is true.
 //
-// Older lsnode versions cannot parse the optional parts if TAG is included, but still resume at the right
-// event.
+// Older lsnode versions do not write the TAG;EPOCH;SELECTION part. If they read an offset that has it, they
+// take BEGINS as zero but still resume at the right event.
 type offset struct {
 	// id identifies the last change event that was acknowledged. Before the first event, "" means to send only
 	// new changes, and [changelog.Start] means to send all existing rows first.
@@ -28,8 +29,9 @@ type offset struct {
 	// delivered.
 	complete bool
 
-	// tag is a random part of each message ID. It keeps two subscriptions from using the same ID for the same
-	// change, which a shared destination would drop as a duplicate. Older lsnode versions wrote no tag.
+	// tag is a random part of each message ID. It keeps a receiver's IDs distinct from those of other
+	// receivers, and from the IDs it got before its offset was deleted. A repeated ID would be dropped as a
+	// duplicate. Older lsnode versions wrote no tag.
 	tag string
 	// tagEpoch is the first epoch whose message IDs include a random tag; 0 means all epochs. An older lsnode
 	// version may have sent earlier events without a tag, and resent events must keep their IDs.
@@ -68,7 +70,8 @@ func parseOffset(s string) (p offset) {
 	return p
 }
 
-// untagged reports whether p is in the format of older lsnode versions, which had no tag field.
+// untagged reports whether p has a position but no tag to make its message IDs unique. Such an offset
+// originates from an older lsnode version.
 func (p offset) untagged() bool { return p.id != "" && p.tag == "" }
 
 func newTag() string { return strings.ToLower(rand.Text()[:8]) }

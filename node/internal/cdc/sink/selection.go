@@ -89,7 +89,8 @@ func (s selection) addedSince(encoded string) (tables []string, known bool) {
 }
 
 // redact returns a copy of an event's data without the columns that the user wants hidden. It fails if such a
-// column is part of the row's key, or if the event renames such a column.
+// column is part of the row's key. It also fails if the event renames such a column to a name that is not
+// hidden.
 func (s selection) redact(e changelog.Event) ([]byte, error) {
 	if len(s.columns) == 0 || e.Type != changelog.Change && e.Type != changelog.Schema {
 		return slices.Clone(e.Data), nil
