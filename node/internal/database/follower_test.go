@@ -226,8 +226,8 @@ func TestGapIsFilledFromAnotherNode(t *testing.T) {
 	}
 }
 
-// TestNothingIsShippedWithoutLease checks that a primary does not replicate commits made after its lease has
-// expired. When it rejoins as a follower, it must save those commits for the operator.
+// TestNothingIsShippedWithoutLease checks that a cluster's only voter does not log commits made after its lease
+// has expired. If the node later becomes a follower, it must save those commits in the quarantine directory.
 func TestNothingIsShippedWithoutLease(t *testing.T) {
 	t.Parallel()
 	s := newTestNode(t)

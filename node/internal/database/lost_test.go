@@ -68,8 +68,8 @@ func TestSyncCopy(t *testing.T) {
 	})
 }
 
-// TestLeaveUnrepaired checks that a replica's "needs repair" state does not carry over to a backup that is put
-// in its place.
+// TestLeaveUnrepaired checks that MoveUnrepairedAside renames a replica that awaits repair. A backup that an
+// operator then puts at the same path must not inherit the "needs repair" state.
 func TestLeaveUnrepaired(t *testing.T) {
 	t.Parallel()
 	_, s, _, stop := followed(t)

@@ -19,7 +19,8 @@ import (
 )
 
 // tamperings lists ways in which operators and applications interfere with a replica's files. Before a follower
-// repairs its replica, it may save a copy of the altered file. Each case gives the rows expected in that copy.
+// repairs its replica, it may copy the altered file into the quarantine directory. Each case gives the rows
+// expected in that copy.
 var tamperings = []struct {
 	name string
 	do   func(t *testing.T, s *testNode)

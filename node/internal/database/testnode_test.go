@@ -304,10 +304,12 @@ func (s *testNode) wantRecord(want string) {
 	}
 }
 
-// settle runs the recovery that a node performs on its database before it becomes a follower. With candidate
-// set, it runs the variant for a node that is about to become primary. Recovery makes the database read-only
-// and reconciles it with the transaction log and the given cluster history. settle reports whether the database
-// still needs a repair.
+// settle runs the recovery that a node performs on its database before it becomes a follower. Recovery makes
+// the database read-only and reconciles it with the transaction log and the given cluster history. settle
+// reports whether the database still needs a repair.
+//
+// With candidate set, it runs the variant for a node that is about to become primary, and assumes that other
+// nodes have replicas.
 func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err error) {
 	s.t.Helper()
 	if candidate {

@@ -10,8 +10,11 @@ import (
 )
 
 // TestLoggedTailOfAReplacedFileIsKept deletes a former primary's database file while the node still has it
-// open. If the last commits have not reached a quorum, the node must save a copy of the file, so that an
-// operator can recover them.
+// open. If the last commits have not reached a quorum, the node must copy the file into the quarantine
+// directory.
+//
+// The transaction log alone cannot preserve those commits, because it is reset when the node downloads a new
+// replica.
 func TestLoggedTailOfAReplacedFileIsKept(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {

@@ -140,8 +140,10 @@ func (s *Set) All() []*database.Database {
 }
 
 // Fence makes this node's copies of the cluster's databases read-only. It handles them concurrently, so that a
-// busy database does not delay the others. An unusable or unrelated file at a database's path does not make
-// Fence fail; that database gets the status "refused" instead.
+// busy database does not delay the others.
+//
+// If a database's file is rejected as unusable or as unrelated to this cluster, that database gets the status
+// "refused". Fence does not return this as an error.
 func (s *Set) Fence(ctx context.Context) error {
 	var (
 		wg   sync.WaitGroup
@@ -185,8 +187,8 @@ func (s *Set) Fence(ctx context.Context) error {
 func (s *Set) Drop(d *database.Database) {
 	ctx, cancel := context.WithTimeout(context.Background(), FenceWait)
 	defer cancel()
-	// Retry until the database is read-only. Skip the loop if the transaction log is empty: such a database was
-	// never replicated, so it may stay writable.
+	// Try to make the database read-only, retrying for up to FenceWait. Skip this if the transaction log is
+	// empty: such a database was never replicated, so it may stay writable.
 	for wait := backoff.MinDelay; !s.Shared.TXLog.Last(d.Name).IsZero(); {
 		// Make the database read-only before closing it, because later writes would not be replicated.
 		err := d.Fence(ctx)

@@ -23,7 +23,8 @@ func (s *Set) ArchivedName(name string) string {
 }
 
 // NameFiles adds database file names, such as app.sqlite, to the cluster state where older lsnode versions left
-// them out. Without that information, other nodes would name their replica app.db.
+// them out. Without that information, other nodes would name their replica app.db. It handles only files that
+// were found in the watched directory.
 //
 // It also warns if a local replica has the wrong file name. It runs until ctx is done.
 func (s *Set) NameFiles(ctx context.Context) error {

@@ -12,10 +12,11 @@ import (
 // quarantinePollInterval is how often to check the quarantine directory for changes.
 const quarantinePollInterval = time.Second
 
-// CountQuarantined counts the commits that were lost in failovers and saved on this node, and shows the number
-// in each database's status. It skips databases that are no longer replicated.
+// CountQuarantined sets the number of quarantined commits in each database's status. These are commits that the
+// cluster lacks, for example after a failover, and that this node has saved for the operator. It skips
+// databases that are no longer replicated.
 //
-// It first deletes saved entries that a crash left incomplete.
+// It first deletes quarantine entries that a crash left incomplete.
 func (s *Set) CountQuarantined() error {
 	if err := s.Shared.Quarantine.Sweep(); err != nil {
 		return fmt.Errorf("remove incomplete quarantine entries: %w", err)

@@ -36,8 +36,9 @@ type Registry struct {
 
 	mu    sync.Mutex
 	flags map[string]string // Paths by database name, from the configuration (such as --db). Guarded by mu.
-	// remembered maps a database name to the path that this node last used for it, so that the node picks the
-	// same path again. It is persisted, and guarded by mu.
+	// remembered maps a database name to a path that this node used for it earlier, so that the node can pick
+	// the same path again. Configured, registered and discovered paths take precedence. It is persisted, and
+	// guarded by mu.
 	remembered map[string]string
 	added      map[string]string // Paths by database name, registered at run time. Persisted. Guarded by mu.
 	detached   map[string]bool   // Databases that were unregistered and closed on this node. Persisted. Guarded by mu.
@@ -53,8 +54,8 @@ type Registry struct {
 	folders []string // guarded by mu; directories visited by the last scan
 	// True if saving newly discovered database paths to disk failed and must be retried. Guarded by mu.
 	unsaved bool
-	// Notified when a database is added or removed, or when a directory scan finds that a database file has
-	// disappeared or returned.
+	// Notified when a database is configured, registered or discovered, or is removed by [Registry.Forget].
+	// Also notified when a directory scan finds that a database file has disappeared or returned.
 	changed notify.Notifier
 }
 
@@ -64,8 +65,8 @@ type registryFile struct {
 	Paths   map[string]string `json:"paths"`
 	// Registered holds the databases registered at run time. Older versions ignore this field.
 	Registered map[string]string `json:"registered,omitempty"`
-	// Names of the databases that this node has stopped replicating. lsnode does not open their files, even at
-	// startup. Older versions ignore this field.
+	// Names of the databases that this node has stopped replicating. lsnode leaves their files unchanged, even
+	// at startup before it knows the cluster state. Older versions ignore this field.
 	Unregistered []string `json:"unregistered,omitempty"`
 }
 
@@ -216,7 +217,7 @@ func (r *Registry) AssignPath(name, file string) (string, error) {
 // Misnamed reports whether a replica has the wrong file name, such as app.db where the cluster uses app.sqlite.
 // Older lsnode versions created such replicas. It also returns the current path and the correct one.
 //
-// A path that the operator chose always counts as correct.
+// A path that the operator configured or registered always counts as correct.
 func (r *Registry) Misnamed(name string) (at, want string, ok bool) {
 	file := r.File(name)
 	r.mu.Lock()
@@ -323,8 +324,8 @@ func (r *Registry) Forget(name string) error {
 }
 
 // Changed returns a channel that signals when to list the databases again. It is closed when a database is
-// added, or is removed by [Registry.Forget]. It is also closed when a database's file disappears from the
-// watched directory or returns to it.
+// configured, registered or discovered on this node, or is removed by [Registry.Forget]. It is also closed when
+// a database's file disappears from the watched directory or returns to it.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }
@@ -345,8 +346,8 @@ func (r *Registry) Scan() error {
 	for name := range r.found {
 		r.gone[name] = true
 	}
-	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one wins. Sort
-	// files that are already known first, so that a new file cannot take over a name.
+	// Two files can map to the same database name, such as app.db and app.sqlite, and the first one wins. Put
+	// files whose path is in r.remembered first, so that they keep their names.
 	slices.SortStableFunc(files, func(a, b foundFile) int { return r.rankLocked(a) - r.rankLocked(b) })
 	fresh, placed := false, maps.Clone(r.remembered)
 	for _, f := range files {
@@ -379,7 +380,7 @@ func (r *Registry) ScannedDirs() []string {
 	return r.folders
 }
 
-// rankLocked returns a sort key that puts known database files before new ones.
+// rankLocked returns a sort key: 0 if r.remembered holds this file's path for its database, and 1 otherwise.
 func (r *Registry) rankLocked(f foundFile) int {
 	if r.remembered[f.name] == f.path {
 		return 0

@@ -42,10 +42,10 @@ func InUseFirst(names []string, last func(name string) (walstream.Header, bool),
 	return append(used, idle...)
 }
 
-// KeepOnly stops replicating and closes each running database that is not in names, which must be sorted. It
-// calls the forget callback for each one.
+// KeepOnly stops the worker of each database that is not in names, which must be sorted. It then calls the
+// forget callback, and closes and removes the database with [Set.Drop].
 //
-// It also closes databases that the cluster has unregistered, even if their replication never started.
+// It also drops databases that the cluster has unregistered, even if their replication never started.
 func (s *Set) KeepOnly(ctx context.Context, names []string, workers map[string]*Worker, forget func(name string)) {
 	for name, w := range workers {
 		if _, still := slices.BinarySearch(names, name); !still && ctx.Err() == nil {
@@ -76,8 +76,9 @@ func (s *Set) dropUnregistered(ctx context.Context, workers map[string]*Worker) 
 	}
 }
 
-// Reregistered returns the databases that were added back to the cluster, but that this node has not resumed
-// replicating yet.
+// Reregistered returns the databases that this node has recorded as removed from replication, but that the
+// cluster state lists as replicated. Either they were added back, or this node's view of the cluster state is
+// stale.
 func (s *Set) Reregistered() []string {
 	return slices.DeleteFunc(slices.Clone(s.Cluster.State().Databases),
 		func(name string) bool { return !s.Registry.Detached(name) })

@@ -13,9 +13,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// branchPoint finds the pages that were changed by commits lost in a failover, and their old content if the
-// transaction log still has it. An operator can use them to compare the database before and after those
-// commits.
+// branchPoint finds the pages that were changed by the commits being saved in the quarantine directory. It also
+// returns the old content of those pages, if the transaction log still has it. An operator can then compare the
+// database before and after the commits.
 //
 // The caller passes the position before the commits, the log's newest position, and a snapshot that includes
 // the commits.

@@ -111,18 +111,19 @@ func (d *Database) WALEnd(ctx context.Context) (walstream.Place, error) {
 type CaptureOptions struct {
 	Epoch walstream.Epoch
 	Sink  capture.Sink
-	// Sole is true if no other node can become primary. This node then carries on even if another program has
-	// changed its database file.
+	// Sole is true if no other node can become primary. This node then normally carries on even if another
+	// program has changed its database file.
 	Sole bool
 }
 
-// Resume starts copying application commits from SQLite's WAL into the transaction log, after the given log
-// record. The database file must already contain every logged commit.
+// Resume starts copying application commits from SQLite's WAL into the transaction log. The caller passes the
+// header of the log's newest record. The database file must already contain every logged commit.
 //
 // If the WAL does not continue from that record, Resume compares all pages and replicates the differences as
 // one transaction.
 //
-// It returns [ErrDisplaced] if the file was changed outside SQLite and this node should step down.
+// If pages were changed outside SQLite, [reconcile.DecidePrimary] chooses the response. Resume then ignores
+// them as damage, replicates them, or returns [ErrDisplaced].
 func (d *Database) Resume(ctx context.Context, w CaptureOptions, last walstream.Header) (*capture.Capture, error) {
 	if w.Sole {
 		w.Sink = soleSink{Sink: w.Sink, d: d, last: last}

@@ -124,8 +124,9 @@ type Database struct {
 	// wasPrimary is set when the open file becomes writable. It is cleared when [Database.Settle] has turned
 	// the file into a replica again, or the database is closed.
 	wasPrimary atomic.Bool
-	// Non-nil while this node guards the database's path after the file was removed, replaced or damaged.
-	// Writes to a new file there are blocked, because they would not be replicated.
+	// replacement is set on a current or former primary whose database file was removed or replaced, or whose
+	// WAL is broken. While it is set, this node blocks writes to any new file at the path, because they would
+	// not be replicated.
 	//
 	// Only the goroutine that runs this database as follower or primary accesses the field.
 	replacement *replacement
@@ -245,8 +246,8 @@ func (d *Database) Close(ctx context.Context) error {
 	return err
 }
 
-// forgetSQLWait limits how long the node waits for the process that runs client SQL to close its connections to
-// a database. That process must never stall the node.
+// forgetSQLWait limits how long the node waits for the SQL worker to close its connections to a database. The
+// worker runs clients' SQL, and must never stall the node.
 const forgetSQLWait = 250 * time.Millisecond
 
 // forgetSQL makes the SQL worker close its pooled connections to the database. They would keep the file open,
@@ -257,8 +258,8 @@ func (d *Database) forgetSQL(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), forgetSQLWait)
 	defer cancel()
-	// Ask the process that runs client SQL to close its connections to this file. If the request fails, logging
-	// is enough: that process closes idle connections after a short time anyway.
+	// Ask the SQL worker, which runs clients' SQL, to close its connections to this file. If the request fails,
+	// logging is enough: the worker closes idle connections after a short time anyway.
 	if err := d.ForgetSQL(ctx, d.Path); err != nil {
 		d.Logger.Debug("cannot close the SQL worker's connections", "database", d.Name, "error", err)
 	}
@@ -306,8 +307,9 @@ func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied")
 // Fence makes the database read-only for applications, if its file exists. It waits for a write transaction in
 // progress until ctx is done. It also works if the file, its -wal or its -shm is damaged.
 //
-// If another program has replaced the file on a primary, Fence blocks writes to the new file too. On a
-// follower, the new file is left for [Database.Settle] to repair.
+// If another program has replaced the file on a primary, Fence blocks writes to the new file too. The same
+// applies on a former primary until its file has become a replica. On other nodes, the new file is left for
+// [Database.Settle] to repair.
 func (d *Database) Fence(ctx context.Context) (err error) {
 	for range maxSteps {
 		// ErrRevoked means that all connections, including this node's own, were locked out by invalidating the
@@ -322,9 +324,9 @@ func (d *Database) Fence(ctx context.Context) (err error) {
 func (d *Database) fenceOnce(ctx context.Context) error {
 	if d.writable.Load() && d.needsLockout() {
 		// The WAL or wal-index is unusable. Only lock writers out for now, because repairing the files is slow
-		// and the next primary is waiting.
+		// and the next primary is waiting. The next Fence, Settle or Close recovers the files.
 		//
-		// The database is not durably read-only yet, so the watchdog process must keep watching it.
+		// The database is not durably read-only yet, so the guard process must keep watching it.
 		if err := d.lockOut(ctx); err != nil {
 			return err
 		}
@@ -349,8 +351,8 @@ func (d *Database) fenceOnce(ctx context.Context) error {
 
 // openAndFence opens the database file and makes it read-only.
 //
-// A writable file may hold unreplicated commits, so openAndFence first notes that on disk. After a crash, the
-// read-only file would otherwise pass for an unmodified replica.
+// If a replicated database is still writable, it may hold commits that the transaction log lacks. openAndFence
+// first notes that on disk. After a crash, the read-only file would otherwise pass for an unmodified replica.
 func (d *Database) openAndFence(ctx context.Context) error {
 	logged := !d.TXLog.Last(d.Name).IsZero()
 	err := d.openReplica(ctx)
@@ -380,8 +382,8 @@ func (d *Database) openAndFence(ctx context.Context) error {
 // CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten or
 // replaced the file.
 //
-// If it cannot block writes, it leaves the database open and returns nil. A later [Database.Fence] needs the
-// open files to try again.
+// If the open files are no longer usable or cannot be made read-only, it leaves them open and returns nil. A
+// later [Database.Fence] needs them to lock out applications that are still connected.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -412,8 +414,8 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {
 		// This node may have taken the write lock but failed to mark the file read-only, typically because the
-		// disk is full. It then keeps the lock to block writers. Tell the watchdog process that this is
-		// deliberate, or the watchdog would conclude that the node is hung and kill it.
+		// disk is full. It then keeps the lock to block writers. Tell the guard process that this is
+		// deliberate, or the guard would conclude that the node is hung and kill it.
 		if d.Replica.Fenced() && d.writable.Load() {
 			err = errors.Join(err, d.Guard.Locked(guard.Database{Name: d.Name, Path: d.Path}))
 		}
@@ -426,11 +428,14 @@ func (d *Database) fenceOpenFile(ctx context.Context) error {
 	return d.Guard.Closed(d.Name)
 }
 
-// openReplica opens the database file for use as this node's replica. If the path holds an unrelated file with
-// data in it, openReplica returns [ErrForeign].
+// openReplica opens the database file for use as this node's replica.
 //
-// With the --replace flag, it renames an unrelated file and returns [ErrAbsent]. A corrupt replica without a
-// transaction log is renamed even without that flag.
+// If the node has neither a transaction log nor a recorded position for the file, the first matching rule
+// applies:
+//   - With the --replace flag, the file is renamed, and openReplica returns [ErrAbsent].
+//   - A corrupt former replica is renamed in the same way, even without that flag.
+//   - A database without rows is reused as the replica.
+//   - Any other file is rejected with [ErrForeign].
 func (d *Database) openReplica(ctx context.Context) error {
 	replace := d.Replace
 	err := d.Open(ctx, false)
