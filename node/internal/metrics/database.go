@@ -23,7 +23,8 @@ type Database struct {
 	ApplyDelay     Histogram // Seconds from receiving a transaction over NATS until readers can see it.
 	// SyncTime is the duration, in seconds, of each successful request to make commits durable on a quorum.
 	SyncTime Histogram
-	// SyncErrors counts failed attempts, including timeouts, to make commits durable on a quorum.
+	// SyncErrors counts the sync requests that failed or timed out while waiting for commits to become durable
+	// on a quorum.
 	SyncErrors         Counter
 	Fences             Counter // Times the database was fenced (closed to writers).
 	Gaps               Counter // Times this replica missed transactions on NATS and had to fetch them.

@@ -94,8 +94,10 @@ func (c *Syncer) streamCommitted(ctx context.Context, t *role.Session, d *databa
 // WatchCommitted keeps the database's Progress updated with the highest TXID that is durable on a quorum, until
 // ctx is done.
 //
-// A follower gets that TXID from the primary. The primary advances it by making followers fsync. To spare them,
-// it pauses while hasReaders returns false, unless no follower is up.
+// A follower gets that TXID from the primary. The primary advances it by making followers fsync.
+//
+// The hasReaders callback reports whether a client is reading the database's change log. To spare its
+// followers, the primary pauses while there is no such client. It does not pause if no follower is up.
 func (c *Syncer) WatchCommitted(ctx context.Context, name string, hasReaders func() bool) {
 	wait := backoff.MinDelay
 	for ctx.Err() == nil {

@@ -24,8 +24,8 @@ type followerTracker struct {
 	mu    sync.Mutex
 	nodes map[string]*followerState // by node ID; guarded by mu
 
-	// published holds the TXIDs that were last reported as durable on a quorum, one per database. It lets the
-	// primary skip the next report if nothing has changed.
+	// published holds the quorum-durable TXID of each database, as PublishSynced last recorded it locally. It
+	// lets PublishSynced skip its work if nothing has changed.
 	published atomic.Pointer[quorum.Majority]
 	// publishedAt is when PublishSynced last checked for commits that have become durable on a quorum. It
 	// limits the rate of those checks, and is nil when this node has just become primary.

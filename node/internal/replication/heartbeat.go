@@ -44,10 +44,12 @@ func (h *Heartbeats) Followers() map[string]map[string]walstream.Position {
 // heartbeatInterval is how often the primary sends heartbeats.
 const heartbeatInterval = 200 * time.Millisecond
 
-// Each heartbeat costs its receiver an fsync, so nonvoting replicas take turns receiving them.
+// Each heartbeat costs its receiver an fsync. No quorum depends on nonvoting replicas, so they take turns
+// receiving heartbeats.
 //
 // A round of heartbeats normally includes at most replicasPerRound such replicas. A large cluster includes
-// more, so that each gets a heartbeat at least every maxReplicaRounds rounds.
+// more, so that each gets a heartbeat at least every maxReplicaRounds rounds. A replica needs heartbeats to
+// measure its lag.
 const (
 	replicasPerRound = 8
 	maxReplicaRounds = 3

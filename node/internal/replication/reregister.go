@@ -13,10 +13,11 @@ import (
 )
 
 // CheckCanReregister checks whether this primary's file can be used to resume replicating a database that was
-// removed from the cluster. It fails if another node may have newer data.
+// removed from the cluster. It fails if another node may have newer data. The caller passes the epoch in which
+// this node is primary.
 //
 // An unreachable node that stores databases also fails the check, unless the database was still replicated in
-// the given epoch. In that case this primary has every commit.
+// that epoch. In that case this primary has every commit.
 func (o *Peers) CheckCanReregister(ctx context.Context, name string, epoch walstream.Epoch) error {
 	silent, all := []string{}, o.inventories(ctx)
 	for id, n := range o.Cluster.State().Nodes {

@@ -15,12 +15,13 @@ type Options struct {
 	// in SQL comments. The default is 100.
 	Limit int
 	Still bool // Set if no process writes to the current database. It is then read without locks.
-	// Branch is a callback that rebuilds the common ancestor of the two compared databases in a new file at
-	// path. Its first argument names a scratch copy of the current database.
+	// Branch is a callback that rebuilds the branch point, the common ancestor of the two compared databases,
+	// in a new file at path. Its first argument names a scratch copy of the current database.
 	//
-	// If the callback returns false, the generated SQL has no updates or deletes.
+	// If the callback returns false, the branch point is unknown, and the generated SQL does not update or
+	// delete rows.
 	//
-	// If Branch is nil, the current database serves as the ancestor.
+	// If Branch is nil, the current database serves as the branch point.
 	Branch func(now, path string) (known bool, err error)
 	// Dir is the directory for temporary copies. It needs room for one copy of the database, or two if Branch
 	// is set. The default is TMPDIR, or else /var/tmp, because /tmp may be in memory.
@@ -40,7 +41,7 @@ type Report struct {
 // changes made only in the current database do not count.
 type Table struct {
 	Name string
-	// Kept counts the rows that exist in the saved copy but not in the current database.
+	// Kept counts the rows that exist in the quarantined copy but not in the current database.
 	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64
@@ -57,8 +58,8 @@ type Table struct {
 func (r Report) Equal() bool { return r.Schema == 0 && len(r.Tables) == 0 }
 
 // Compare generates SQL that recovers commits discarded by a failover, and writes it to out. The first path
-// names the saved database copy that has those commits; it must not change during the call. The second path
-// names the current database. The package comment describes the output.
+// names the quarantined copy of the database, which has those commits. That file must not change during the
+// call. The second path names the current database. The package comment describes the output.
 //
 // If a single table cannot be compared, Compare lists it in the report and continues with the others. Other
 // failures, such as an unreadable database, make it return an error.
@@ -115,8 +116,9 @@ type comparison struct {
 	tables   []*Table
 	notes    []string // comments about differences that no statement resolves
 	steps    []*step
-	// The keys of rows that the generated SQL cannot restore, for example because an unrelated row now has that
-	// key. Their child rows are skipped too, because they would get the wrong parent or none.
+	// taken holds the keys of parent rows that cannot be restored: either an unrelated row now has the key, or
+	// the parent is itself a skipped child. Statements for their child rows are skipped, because the children
+	// would get the wrong parent or none.
 	taken             map[reference]bool
 	suspendedTriggers []object // triggers that the SQL drops and recreates
 }

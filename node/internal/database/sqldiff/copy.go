@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// copyDatabase copies a snapshot of a database page by page. The copy is writable even if the source's header
-// marks it read-only.
+// copyDatabase copies a snapshot of a database page by page. The copy is writable even if lsnode has fenced the
+// source, that is, marked it read-only.
 func copyDatabase(ctx context.Context, from, to string, immutable bool) (err error) {
 	defer func() {
 		if err != nil {

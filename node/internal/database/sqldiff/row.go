@@ -14,7 +14,8 @@ import (
 // their last common state (was). A version is nil if the row does not exist there.
 func (t *tableDiff) decide(key, kept, was, now []any) {
 	if sameRow(kept, now) {
-		// The row is identical in the saved copy and the current database, so there is nothing to recover.
+		// The row is identical in the quarantined copy and the current database, so there is nothing to
+		// recover.
 		return
 	}
 	f := t.stats

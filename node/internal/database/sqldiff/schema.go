@@ -35,8 +35,8 @@ func withoutShadows(all []object) []object {
 	})
 }
 
-// compareSchemas generates CREATE statements for schema objects that were created only in the saved copy of the
-// database. Other differences become SQL comments.
+// compareSchemas generates CREATE statements for schema objects that were created only in the quarantined copy
+// of the database. Other differences become SQL comments.
 //
 // If a common ancestor is known, changes made only in the current database are ignored.
 func (c *comparison) compareSchemas() {

@@ -23,8 +23,8 @@ type tableDiff struct {
 	allColumns bool
 	dropped    bool // the table is missing from the current database
 	// baseUnknown is set if there is no shared earlier version of the table, which would show which of the
-	// compared databases changed a row. Either that version could not be reconstructed, or the table was
-	// created after the databases diverged.
+	// compared databases changed a row. Either that version could not be reconstructed, or both databases
+	// created the table after they diverged.
 	baseUnknown bool
 	// currentRow looks up a row by key in the current database. It is nil unless this is a three-way
 	// comparison.
@@ -35,7 +35,8 @@ type tableDiff struct {
 	orAbort string
 	// statements counts the rows that need an SQL statement, including rows omitted because of Options.Limit.
 	statements int
-	// The number of rows that need manual review, including those not shown because of Options.Limit.
+	// comments counts the differing rows for which only an SQL comment is generated, because changing them is
+	// unsafe. It includes rows not shown because of Options.Limit.
 	comments int
 }
 
@@ -156,7 +157,8 @@ func (t *tableDiff) chooseKey(ctx context.Context, all []sideTable) error {
 	return nil
 }
 
-// insertAll generates an INSERT for each row of a newly created table, up to Options.Limit.
+// insertAll generates an INSERT for each row of a table that exists only in the quarantined copy, up to
+// Options.Limit.
 func (t *tableDiff) insertAll(ctx context.Context, of sideTable) error {
 	t.columns, t.dropped, t.baseUnknown = of.columns, false, false
 	return of.each(ctx, of.columns, func(row []any) error {
@@ -185,7 +187,7 @@ func (h sideTable) each(ctx context.Context, columns []string, do func(row []any
 }
 
 // byRowid finds the rows that differ between two versions of a table, by scanning both in rowid order. The
-// newer version comes first.
+// first version has the changes to recover, and the second is the baseline.
 func (t *tableDiff) byRowid(ctx context.Context, kept, before sideTable) error {
 	a, err := t.walk(ctx, kept)
 	if err != nil {
@@ -252,8 +254,8 @@ func (w *walker) next() error {
 	return nil
 }
 
-// byKey finds the rows that differ between two versions of a table, matching them by primary key. The newer
-// version comes first.
+// byKey finds the rows that differ between two versions of a table, matching them by primary key. The first
+// version has the changes to recover, and the second is the baseline.
 func (t *tableDiff) byKey(ctx context.Context, kept, before sideTable) error {
 	err := t.lookUp(ctx, kept, before, func(key, a, b []any) error { return t.compareRow(ctx, key, a, b) })
 	if err != nil {
@@ -306,8 +308,8 @@ func (t *tableDiff) lookUpOne(ctx context.Context, stmt *sql.Stmt, key []any) ([
 	return scanRow(rows, len(t.columns))
 }
 
-// compareRow receives the new and old versions of a row, with nil for a missing row. If they differ, it decides
-// how to apply that change to the current database.
+// compareRow receives a row's version to recover and its baseline version, with nil for a missing row. If they
+// differ, it decides how to apply that change to the current database.
 func (t *tableDiff) compareRow(ctx context.Context, key, kept, was []any) (err error) {
 	if sameRow(kept, was) {
 		return nil

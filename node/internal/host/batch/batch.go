@@ -14,7 +14,7 @@ type Group[T any] struct {
 	// Overlap is how long one execution of the work function may last before the next may start alongside it.
 	// If Overlap is zero, executions never overlap.
 	Overlap time.Duration
-	// Gather makes each batch wait briefly for more calls to Do. Without it, goroutines that call Do in a loop
+	// Gather lets a batch wait briefly for more calls to Do. Without it, goroutines that call Do in a loop
 	// split into two alternating batches instead of sharing one.
 	Gather bool
 

@@ -125,7 +125,7 @@ func testGatherInVain(t *testing.T) {
 				return 0, nil
 			}
 			// Queue a second call while the first is running. The next batch then waits in vain for the first
-			// caller to return.
+			// caller to call Do again.
 			calls.Go(func() { call(left - 1) })
 			for !joined() {
 				time.Sleep(time.Millisecond)

@@ -9,8 +9,9 @@
 // Invariants:
 //   - The package keeps no state. Each call inspects the host and does what is missing, so an interrupted setup
 //     continues when it is run again.
-//   - A running node never has outdated settings, because [Apply] stops it before changing them and starts it
-//     afterward. A caller that writes a [File] without Apply must make the node reread it.
+//   - [Apply] stops a running node before changing its settings, and starts it afterward. The node therefore
+//     uses the settings that Apply wrote. A caller that writes a [File] without Apply must make the node reread
+//     it.
 //   - Apply restarts the node only if a file changes. Files marked NoRestart do not count, because a running
 //     node does not need them.
 //   - Files and settings that the caller does not name are left unchanged.
