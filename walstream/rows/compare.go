@@ -144,11 +144,11 @@ func (c *comparison) align(olds, news []item) (a, b []item, inOld, inNew []bool)
 	return a, b, inOld, inNew
 }
 
-// expand takes one level of a b-tree and returns the level below. isNew is true for the new version of the
-// tree.
+// expand takes one level of a b-tree and returns the level below. It also queues updates to the cache of page
+// parents. isNew is true for the new version of the tree.
 //
-// The boolean slice marks page numbers that occur in both the old and the new tree. If such a page was not
-// written, expand keeps only those of its children and cells that lead to written pages.
+// The boolean slice marks the items that occur in both the old and the new tree. If such an item is a page that
+// was not written, expand keeps only those of its children and cells that lead to written pages.
 func (c *comparison) expand(s *dbState, all []item, both []bool, isNew bool, left *int64) ([]item, error) {
 	var out []item
 	for i, it := range all {

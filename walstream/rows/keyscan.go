@@ -60,8 +60,10 @@ type keyScan struct {
 	pages   int64 // pages that the traversal may still visit; guards against cycles
 }
 
-// resume finds the b-tree position at which an interrupted table scan continues. If the cursor's position
-// cannot be found, resume returns nil and the scan starts over.
+// resume finds the b-tree position at which a table scan continues after a cursor. If the cursor holds only a
+// hash of its row's key and that row is gone, resume tries an earlier row that the cursor also names.
+//
+// If resume finds no position, it returns nil and the scan starts at the first row.
 func (r *keyScan) resume(after Cursor) ([]int, error) {
 	b, ok := bytes.CutPrefix([]byte(after), r.checksum)
 	if !ok || len(b) == 0 {

@@ -44,14 +44,14 @@ func (m *matcher) add(key string, isNew bool, ref uint64) error {
 	return m.byKey.add(tuple{word(sum[:]), word(sum[8:]), word(sum[16:]), sequence, ref})
 }
 
-// pairs calls the callback once per row, with the IDs of the row's old and new versions. An ID is 0 if that
-// version does not exist.
+// pairs calls the callback once per row, with the references that the caller passed to add for the row's old
+// and new versions. A reference is 0 if that version does not exist.
 //
 // Deleted rows come first, in input order. The order argument determines how the remaining rows are sorted.
 func (m *matcher) pairs(order pairOrder, each func(old, now uint64) error) error {
 	const sequence, ref = 3, 4
-	// Sort the changed rows into output order. Each entry is {0 if deleted or else 1, sort key, ID of the old
-	// row, ID of the new row}.
+	// Sort the changed rows into output order. Each entry is {0 if deleted or else 1, sort key, reference to
+	// the old row, reference to the new row}.
 	ordered := sorter{runs: spill{dir: m.byKey.runs.dir}}
 	defer ordered.reset()
 	// The input is sorted by key, so a row's new version directly follows its old version. This variable holds

@@ -222,7 +222,7 @@ func (n *Names) recordChildren(s *dbState, no uint32) error {
 		set(binary.BigEndian.Uint32(b), no)
 		return nil
 	}
-	// Ignore a page that fails to parse. A recorded parent is only a hint, and is verified before use.
+	// Ignore errors from corrupt cells. A recorded parent is only a hint, and is verified before use.
 	_ = s.eachChild(&page, set)
 	return nil
 }

@@ -32,8 +32,8 @@ func IsShadowTable(virtual, sql, table string) bool {
 	return shadow
 }
 
-// isShadowTable reports whether table certainly stores the content of a virtual table. Changes to such tables
-// are hidden, so it returns false when in doubt.
+// isShadowTable reports whether table certainly stores the content of a virtual table. Change data capture
+// omits such tables, so isShadowTable returns false when in doubt.
 func (s *schema) isShadowTable(table string) bool {
 	if !strings.Contains(table, "_") {
 		return false

@@ -52,8 +52,8 @@ type DB struct {
 	writeSem    chan struct{}
 	ckpt        checkpoints
 	syncFailure syncFailure
-	// mixed is set permanently once another file has replaced the database, because clients may then combine
-	// the new file with the old WAL.
+	// mixed is set permanently once [DB.Mixed] finds that another file has replaced the database while the old
+	// WAL may still have been in place. Clients may then have combined the new file with the old WAL.
 	mixed atomic.Bool
 	// walGone is set permanently once both the database file and its WAL are seen to be gone. No client can
 	// then combine that WAL with a new database file.

@@ -127,6 +127,8 @@ func (f *Frozen) Stale() bool {
 
 // EachPage calls visit for the pages of the database, and returns the page count. Page 1 is adjusted to look
 // like that of an ordinary WAL database, whatever the journal mode.
+//
+// In WAL mode, EachPage skips SQLite's lock-byte page, which holds no data.
 func (f *Frozen) EachPage(ctx context.Context, visit func(no uint32, data []byte)) (count uint32, err error) {
 	if !f.WAL() {
 		return f.eachRollbackPage(ctx, visit)

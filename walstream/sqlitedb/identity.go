@@ -64,7 +64,8 @@ func (db *DB) Replaced() (bool, error) {
 // Mixed reports whether another file has replaced the database, so that clients may have combined the new file
 // with the old WAL. Once true, it stays true.
 //
-// A replacement is considered harmless only if an earlier call saw both old files gone.
+// A missing WAL does not prove that the replacement was harmless, because a client deletes the WAL when it
+// closes. A replacement is considered harmless only if an earlier call saw both old files gone.
 func (db *DB) Mixed() bool {
 	if !db.mixed.Load() && !db.walGone.Load() && !db.AtPath() {
 		// The order matters: the WAL must be seen to be gone while no new database file exists yet.

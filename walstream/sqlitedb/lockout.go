@@ -22,7 +22,7 @@ var ErrEmptied = errors.New("the database file was emptied")
 
 // Check reports damage that makes the open database unusable for SQLite clients. It takes no lock. Apart from
 // errors in reading the WAL, it returns:
-//   - [ErrEmptied] if the database file was truncated to less than a page.
+//   - [ErrEmptied] if the database file was truncated to less than 512 bytes, the smallest page size.
 //   - [sqlitefile.ErrWALDiffers] if the WAL does not match the wal-index.
 //   - [sqlitefile.ErrRevoked] if the wal-index was disabled on purpose, to lock clients out.
 func (db *DB) Check() error {

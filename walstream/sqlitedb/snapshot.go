@@ -68,7 +68,11 @@ func (db *DB) Snapshot(ctx context.Context, writeLocked bool) (_ *Snapshot, err 
 // intended for reading a few pages.
 //
 // It starts a read transaction before it picks the commit. That transaction blocks either WAL restarts or
-// checkpoints, so the commit's pages stay available without the write lock.
+// checkpoints, so the commit's pages stay available without the write lock. If checkpoints are blocked, a
+// restart can discard only frames that are already in the database file.
+//
+// The wal-index header and the count of checkpointed frames must belong together, so RecentSnapshot retries if
+// the header changes while it reads them.
 func (db *DB) RecentSnapshot(ctx context.Context) (_ *Snapshot, err error) {
 	defer func() {
 		if err != nil {
