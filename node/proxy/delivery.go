@@ -48,7 +48,8 @@ type delivery struct {
 	// It is 0 if the node was not accepting writes.
 	writable uint64
 	// The before field holds each database's position from just before the request. After a write, the proxy
-	// waits for a quorum only on databases that have advanced. It is empty if such waiting is off.
+	// waits for a quorum only on databases that have advanced. The field is empty unless Rules.Sync enables
+	// that wait.
 	before Marks
 }
 

@@ -13,8 +13,8 @@ import (
 // The header and cookies that carry a client's database positions ([Marks]) in requests and responses.
 const (
 	HeaderBookmark = "Lsnode-Bookmark"
-	// CookieBookmark names the cookie that records the database positions after the client's last write. The
-	// proxy serves the client's reads only from a node that has reached them.
+	// CookieBookmark names the cookie that records the database positions after the client's last write. A
+	// follower serves the client's reads only once it has reached them.
 	CookieBookmark = "Lsnode-Bookmark"
 	// CookieSeen names the cookie that records the newest database positions that the client has read. The
 	// proxy uses it to avoid serving the client's next read from an older replica.
@@ -38,8 +38,10 @@ type Marks struct {
 	Unknown bool
 }
 
-// String encodes the database positions as "NAME=POSITION&…", sorted by name and safe to use in a header or
-// cookie. It returns "*" if the positions are unknown or the text would be too long.
+// String encodes the database positions as "NAME=BOOKMARK&…", sorted by database name. A bookmark is a position
+// in text form. The result is safe to use in a header or cookie.
+//
+// String returns "*" if the positions are unknown or the text would be too long.
 func (m Marks) String() string {
 	if m.Unknown {
 		return unknownText
@@ -60,8 +62,8 @@ func (m Marks) String() string {
 
 // ParseMarks parses database positions as encoded by [Marks.String].
 //
-// The sync API returns a position without a database name. For such input, the second argument supplies the
-// name and must not be empty.
+// It also accepts a bare bookmark, a position without a database name, as the sync API returns it. For such
+// input, the second argument supplies the name and must not be empty.
 func ParseMarks(text, sole string) (Marks, error) {
 	switch {
 	case text == "":

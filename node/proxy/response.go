@@ -112,8 +112,8 @@ func (t *delivery) responseMarks(ctx context.Context) (Marks, error) {
 	return marks, nil
 }
 
-// syncBaseline records the database positions before a request, so that the proxy can later wait for a quorum
-// on just the databases that changed. It returns nothing if such waiting is off.
+// syncBaseline returns the database positions before a request, so that the proxy can later wait for a quorum
+// on just the databases that changed. The result is empty unless Rules.Sync enables that wait.
 func (p *Proxy) syncBaseline() Marks {
 	if !p.cfg.Rules.Sync {
 		return Marks{}

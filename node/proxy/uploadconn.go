@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// writeErrorDelay is how long a failed write of an upload waits before it returns its error. The server may
-// have rejected the upload early, and the delay gives the HTTP transport time to read that response.
+// writeErrorDelay is the longest that a failed write of an upload waits before it returns its error. The server
+// may have rejected the upload early, and the delay gives the HTTP transport time to read that response.
 const writeErrorDelay = time.Second
 
 // uploadConn is a connection whose Write delays returning an error until Close is called or writeErrorDelay has

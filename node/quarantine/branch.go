@@ -23,11 +23,11 @@ import (
 // branchVersion is the format version of an entry's "branch" file.
 const branchVersion = 1
 
-// Branch describes a database just before a node's history diverged from the cluster's. It is used later to
-// work out what each side has changed since.
+// Branch describes a database at the branch point, just before a node's history diverged from the cluster's.
+// That is the position in [Entry].From. A Branch is used later to work out what each side has changed since.
 //
 // It is stored next to the quarantined database, in a file named "branch": one line of JSON, followed by the
-// old page contents. Older versions of lsnode do not write this file.
+// old page contents as [walstream.Record] values. Older versions of lsnode do not write this file.
 type Branch struct {
 	Version int `json:"version"`
 	// PageCount is the database size in pages before the node's history diverged from the cluster's, or 0 if
@@ -40,8 +40,8 @@ type Branch struct {
 	Images *walstream.Txn `json:"-"`
 }
 
-// KeepBranch saves the data needed to undo a set of quarantined commits. It writes the data atomically and
-// durably into the quarantine entry with the given ID.
+// KeepBranch saves a description of a database as it was before a set of quarantined commits. It writes the
+// description atomically and durably into the quarantine entry with the given ID.
 func (q Dir) KeepBranch(entry string, b Branch) (err error) {
 	dir := filepath.Join(q.Path, entry)
 	defer func() {

@@ -51,8 +51,8 @@ func (o *outcome) answer(stream bool) (api.SQLAnswer, error) {
 	switch {
 	case o.rows != nil && stream:
 		in := bufio.NewReaderSize(o.rows, worker.MaxChunk)
-		// The session token at the start of the response shows whether a transaction is still open. Only large
-		// responses get here, so there are enough bytes to peek at.
+		// The response starts with the client's baton, a token that shows whether a transaction is still open.
+		// Only large responses get here, so there are enough bytes to peek at.
 		start, err := in.Peek(maxBatonPrefix)
 		if err != nil {
 			o.discard()

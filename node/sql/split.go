@@ -27,6 +27,8 @@ var endsTransaction = regexp.MustCompile(`(?i)^\s*(COMMIT|END|ROLLBACK)(\s+TRANS
 // false if there is none, or if nothing follows it.
 //
 // This lets a read-only transaction finish on a follower, while a subsequent write runs on the primary.
+//
+// A batch request is never split, because its steps can depend on each other.
 func splitAfterTransaction(body []byte) (first, second rawPipeline, ok bool) {
 	if json.Unmarshal(body, &first) != nil {
 		return first, second, false
@@ -64,7 +66,7 @@ func doInParts(ctx context.Context, do doFunc, q api.SQLRequest, first, second r
 	if err != nil {
 		return none, err
 	}
-	// Continue the same SQL session by passing on the session token from the first response. A missing token
+	// Continue the same SQL session by passing on the baton, the token from the first response. A missing baton
 	// means that the session was closed.
 	if second.Baton = start.baton; start.baton == "" {
 		return none, errors.Join(errors.New("the stream was closed before the end of the pipeline"), start.Close())

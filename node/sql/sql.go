@@ -177,8 +177,8 @@ func (s *Service) do(ctx context.Context, q api.SQLRequest, summary fastjson.Sum
 	s.count(result)
 	answer.Continued, answer.OpenFor = summary.Baton, max(q.Time, s.Config.SQLIdle, maxReadIdle)
 	if out.length < 0 && hrana.ParseBaton(summary.Baton).Transaction {
-		// Streaming rows does not change the session token, so the open transaction keeps the token that the
-		// client sent.
+		// Streaming rows does not change the baton, the token that identifies the client's session. The open
+		// transaction therefore keeps the baton that the client sent.
 		answer.Open = summary.Baton
 	}
 	return answer, nil

@@ -70,8 +70,8 @@ func TestViewSince(t *testing.T) {
 	}
 }
 
-// When a node dies, its watchdog process must block writes promptly. If the watchdog was late, the node reports
-// that once, at its next start.
+// When a node dies, its guard process must block writes promptly. If the guard was late, the node reports that
+// once, at its next start.
 func TestLateGuardIsReportedOnce(t *testing.T) {
 	at := func(s int) time.Time { return time.Date(2026, 1, 2, 3, 4, s, 0, time.UTC) }
 	v := view{guard: api.Guard{Late: 1, LateAt: at(5).Format(time.RFC3339Nano)}}

@@ -16,14 +16,15 @@ func lastReported(stored []events.Event) uint64 {
 	return 0
 }
 
-// The next method returns the events to emit for a new snapshot of the cluster's state, usually by comparing it
-// with the previous snapshot.
+// The next method returns the events to emit for a new view of the cluster's state, usually by comparing it
+// with the previous view.
 //
 // At startup, Raft replays old changes from its log. These produce no events, but local observations, such as
 // an unreachable member, do.
 //
-// After the replay, the method reports each change of primary since the given epoch. If that epoch is not in
-// the cluster's history, it reports just the current primary.
+// After the replay, the method reports each change of primary that the node missed while it was down. The epoch
+// argument identifies the last primary that the node reported before it started. If that epoch is not in the
+// cluster's history, the method reports just the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -41,9 +42,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of the snapshot v in which locally observed fields, such as member liveness,
-// have their previous values. Comparing v with that copy reveals only local observations, not changes from the
-// Raft log.
+// withLocalState returns a copy of the cluster view v in which locally observed fields, such as member
+// liveness, have their previous values. Comparing v with that copy reveals only local observations, not changes
+// from the Raft log.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -9,8 +9,8 @@ import (
 
 // After a restart, old changes that Raft replays from its log produce no events.
 //
-// Real news is still reported: a restart of the watchdog process, and any change of primary that the node has
-// not announced yet.
+// Real news is still reported: a restart of the node's guard process, and any change of primary that the node
+// has not announced yet.
 func TestRestartReplaysNoEvents(t *testing.T) {
 	empty := view{replaying: true, archive: api.ArchiveOK, guard: api.Guard{State: api.GuardAlive}}
 	early := baseView()

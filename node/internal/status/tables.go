@@ -43,8 +43,9 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor throttles retries of the scan that finds which table owns each page. The interval between
-// attempts must be at least this multiple of the last scan's duration.
+// rebuildFactor throttles the scan that finds which table owns each page. It applies after a scan has failed or
+// missed a page. The interval between the starts of two scans must then be at least this multiple of the last
+// scan's duration.
 const rebuildFactor = 10
 
 // startBuild starts a background scan that maps a database's pages to their tables.

@@ -21,8 +21,9 @@ func Timing(current cluster.Timing, s *state.State) *api.Timing {
 	case changed:
 		t.Fixed, t.Since, t.Reason = newest.Fixed, newest.At, newest.Reason
 	case current.Level() != lease.LevelLAN:
-		// The cluster has recorded no choice of timing preset (lease duration and Raft timeouts), as happens
-		// with older lsnode versions. This node has inferred the preset from the length of the primary's lease.
+		// The cluster has recorded no timing level, the preset for the lease duration and Raft timeouts. That
+		// happens with older lsnode versions. This node has inferred the level from the length of the primary's
+		// lease.
 		t.Reason = "adopted from the primary's lease"
 	}
 	return t
@@ -34,8 +35,8 @@ func TimingChange(c state.TimingChange) api.TimingChange {
 		Cause: string(c.Cause), Reason: c.Reason}
 }
 
-// timingEvents compares two snapshots of the cluster's state, and returns an event for each new adjustment of
-// the lease and election timeouts.
+// timingEvents compares two views of the cluster's state, and returns an event for each new change of the
+// timing level. That level is the preset for the lease duration and Raft timeouts.
 func (v view) timingEvents(was view) (all []events.Event) {
 	var seen uint64
 	if n := len(was.timing); n > 0 {

@@ -37,8 +37,8 @@ func TestTiming(t *testing.T) {
 	}
 }
 
-// The cluster can switch between presets for its lease duration and Raft timeouts. Each switch produces one
-// event, even if several happen before the node next checks the cluster's state.
+// The cluster can switch between timing levels, the presets for its lease duration and Raft timeouts. Each
+// switch produces one event, even if several happen before the node next checks the cluster's state.
 func TestTimingEvents(t *testing.T) {
 	was, now := baseView(), baseView()
 	now.timing = []state.TimingChange{

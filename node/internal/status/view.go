@@ -25,8 +25,8 @@ type view struct {
 	archiveVotes bool      // the archive is a voter
 	guard        api.Guard
 	token        tokenView
-	// timing lists the recent changes to the preset that sets the lease duration and Raft timeouts, oldest
-	// first.
+	// timing lists the recent changes of the timing level, oldest first. That level is the preset for the lease
+	// duration and Raft timeouts.
 	timing []state.TimingChange
 }
 
@@ -63,8 +63,8 @@ func (v view) newest() termView {
 	return v.terms[len(v.terms)-1]
 }
 
-// The since method compares two snapshots of the cluster's state and returns an event for each change,
-// membership changes first. Without a previous snapshot, it reports only the current primary, if any.
+// The since method compares two views of the cluster's state and returns an event for each change, membership
+// changes first. Without a previous view, it reports only the current primary, if any.
 func (v view) since(was *view) []events.Event {
 	if was == nil {
 		last := v.newest()
@@ -132,7 +132,7 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node has yet to warn that its watchdog process was too slow to block
+// lateGuardUnreported reports whether the node has yet to warn that its guard process was too slow to block
 // writes. That may have happened while the node was down.
 //
 // If the stored events do not reach back to the incident, it assumes that the warning was issued.

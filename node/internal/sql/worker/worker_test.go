@@ -125,7 +125,9 @@ func TestMemory(t *testing.T) {
 }
 
 // When a primary steps down, an open transaction gets until a deadline to finish. Then the worker process is
-// killed, which releases the write lock. A request that arrives afterward is refused.
+// killed, which releases the write lock.
+//
+// The test also checks that Run refuses a request if its callback returns false.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
