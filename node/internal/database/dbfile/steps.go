@@ -26,8 +26,9 @@ type settleRequest struct {
 	waited bool
 }
 
-// Settle turns the database file into a read-only replica that matches the transaction log. Commits that a
-// failover discarded are moved to the quarantine directory.
+// Settle turns the database file into a read-only replica that matches the transaction log. The line argument
+// is the cluster's history. Commits that are not in that history, typically after a failover, are moved to the
+// quarantine directory.
 //
 // A true result tells the caller to repair the file page by page. If there is no usable file, the error wraps
 // [ErrAbsent].
@@ -114,7 +115,8 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 }
 
 // finishSettle marks the replica as up to date with the transaction log. It does nothing if applications may
-// have made commits that are not logged yet.
+// have made commits that are not logged yet. Only a node that is about to become primary gets here with such
+// commits, and it replicates them later.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -198,8 +200,8 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 }
 
 // quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
-// It saves a copy of the database in the quarantine directory. Normally it then marks the file for repair and
-// drops those commits from the transaction log.
+// If there is anything to save, it copies the database to the quarantine directory. Normally it then marks the
+// file for repair and drops those commits from the transaction log.
 //
 // The copy misses any commits that are only in the log. If they can be replayed, the log stays intact, so that
 // [Database.Settle] can apply them and save a second copy.

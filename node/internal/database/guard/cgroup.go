@@ -9,18 +9,18 @@ import (
 	"strings"
 )
 
-// cgroup is a separate cgroup for the node's watchdog process. It lets the watchdog keep running if the node's
-// cgroup is killed, frozen or throttled. Creating a cgroup usually requires root.
+// cgroup is a separate cgroup for the node's guard process. It lets the guard keep running if the node's cgroup
+// is killed, frozen or throttled. Creating a cgroup usually requires root.
 type cgroup struct {
 	dir string // empty if the cgroup could not be created
 	err error  // why the cgroup could not be created, or nil
 }
 
-// cgroupPrefix starts the name of each cgroup that a node creates for its watchdog process.
+// cgroupPrefix starts the name of each cgroup that a node creates for its guard process.
 const cgroupPrefix = "lsnode-guard-"
 
-// newCgroup creates a cgroup for the node's watchdog process, next to the node's own cgroup. It also removes
-// unused watchdog cgroups, which remain when a node is killed.
+// newCgroup creates a cgroup for the node's guard process, next to the node's own cgroup. It also removes
+// unused guard cgroups, which remain when a node is killed.
 func newCgroup() *cgroup {
 	own, root, err := ownCgroup()
 	if err != nil {
@@ -83,8 +83,8 @@ func (g *cgroup) add(pid int) error {
 // remove deletes the cgroup if it is empty.
 func (g *cgroup) remove() {
 	if g.dir != "" {
-		// Removal fails if the watchdog process is still running in the cgroup. The next node to start then
-		// cleans up.
+		// Removal fails if the guard process is still running in the cgroup. The next node to start then cleans
+		// up.
 		_ = os.Remove(g.dir)
 	}
 }

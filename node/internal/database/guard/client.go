@@ -29,8 +29,8 @@ const (
 	maxRestartDelay = 5 * time.Second
 	// startTimeout limits how long [Client.Await] waits for the guard (the node's watchdog process) to start.
 	startTimeout = time.Second
-	// heartbeatTimeout is how long the node's watchdog process may go without a heartbeat before the node
-	// replaces it.
+	// heartbeatTimeout is how long the node's guard process may go without a heartbeat before the node replaces
+	// it.
 	heartbeatTimeout = 3 * time.Second
 	// exitTimeout is how long a clean shutdown waits for the guard to exit before killing it.
 	exitTimeout = 2 * time.Second
@@ -38,12 +38,12 @@ const (
 
 // Config configures a [Client].
 type Config struct {
-	// Command is the command line that starts the watchdog process. The program must call [Watch]. Required.
+	// Command is the command line that starts the guard process. The program must call [Watch]. Required.
 	Command []string
 	Node    string         // the node's ID
 	DataDir string         // the node's data directory; required
 	Timing  cluster.Timing // the node's configured timing
-	// Output receives the standard error of the watchdog process. If it is nil, the output is discarded.
+	// Output receives the standard error of the guard process. If it is nil, the output is discarded.
 	Output io.Writer
 	Logger *slog.Logger // logs are discarded if nil
 }
@@ -57,7 +57,7 @@ type Status struct {
 	// Err says why the guard (watchdog) process last died or failed to start. It is cleared when a new process
 	// starts.
 	Err string
-	// Late summarizes the times when the watchdog process failed to block writers before the lease expired. It
+	// Late summarizes the times when the guard process failed to block writers before the lease expired. It
 	// includes earlier runs of the node.
 	Late Late
 }
@@ -73,7 +73,7 @@ type Client struct {
 
 	mu   sync.Mutex
 	slot slot // The epoch, deadline and other values last written to shared memory. Guarded by mu.
-	// The writer that shares the database and voter lists with the watchdog process. Guarded by mu.
+	// The writer that shares the database and voter lists with the guard process. Guarded by mu.
 	tables tableWriter
 	table  table  // The lists of writable databases and voters last written to shared memory. Guarded by mu.
 	status Status // guarded by mu
@@ -96,15 +96,14 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease tells the watchdog process the deadline until which the node may write in an epoch. The watchdog
-// assumes the lease duration and safety margin in [Config.Timing]. To pass other values, use
-// [Client.LeaseTiming].
+// Lease tells the guard process the deadline until which the node may write in an epoch. The guard assumes the
+// lease duration and safety margin in [Config.Timing]. To pass other values, use [Client.LeaseTiming].
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
 
-// LeaseTiming tells the watchdog process when this node must stop writing in the given epoch. The lease's
-// timing settings determine how early the watchdog starts to block writers. See [cluster.Config.LeaseTiming].
+// LeaseTiming tells the guard process when this node must stop writing in the given epoch. The lease's timing
+// settings determine how early the guard starts to block writers. See [cluster.Config.LeaseTiming].
 func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
@@ -115,32 +114,32 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// The lease has just changed from unlimited to expiring. Wake the watchdog process, which rarely checks an
+	// The lease has just changed from unlimited to expiring. Wake the guard process, which rarely checks an
 	// unlimited lease.
 	if begins {
 		c.wakeLocked()
 	}
 }
 
-// The Opening method registers a database with the watchdog process, effective immediately. The node must call
-// it before making the database writable.
+// The Opening method registers a database with the guard process, effective immediately. The node must call it
+// before making the database writable.
 func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Locked exempts a database from the rule that the watchdog process kills a node that holds a write lock after
-// its lease ends.
+// Locked exempts a database from the rule that the guard process kills a node that holds a write lock after its
+// lease ends.
 //
 // The node calls it when it cannot mark the file read-only, typically on a full disk, and holds the lock to
-// block writers instead. If the node dies, the watchdog takes over the lock.
+// block writers instead. If the node dies, the guard takes over the lock.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Closed tells the watchdog process that a database is no longer writable, so the watchdog need not make it
-// read-only if the node fails. The node calls it after making the file read-only itself, for example, or when
-// the file is gone.
+// Closed tells the guard process that a database is no longer writable, so the guard need not make it read-only
+// if the node fails. The node calls it after making the file read-only itself, for example, or when the file is
+// gone.
 func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
@@ -155,8 +154,8 @@ func (c *Client) Databases() []Database {
 	return slices.Clone(c.table.Databases)
 }
 
-// Voters tells the watchdog process whom to notify after it has stopped this node's writes. Those voters can
-// then elect a new primary without waiting for the lease to expire.
+// Voters tells the guard process whom to notify after it has stopped this node's writes. Those voters can then
+// elect a new primary without waiting for the lease to expire.
 func (c *Client) Voters(voters []cluster.Peer) error {
 	return c.updateTable(func(t *table) { t.Voters = voters })
 }
@@ -205,7 +204,7 @@ func (c *Client) setAlarm(alarm *os.File) {
 }
 
 // Group registers the process group of the application that the node has started, or 0 for none. If the node
-// dies, the watchdog process kills that group, because the application must not outlive the node.
+// dies, the guard process kills that group, because the application must not outlive the node.
 func (c *Client) Group(pgid int) {
 	if c == nil {
 		return
@@ -216,18 +215,18 @@ func (c *Client) Group(pgid int) {
 	c.page.put(c.slot)
 }
 
-// Worker tells the watchdog process which process group runs client SQL. Pass 0 if there is none.
+// Worker tells the guard process which process group runs client SQL. Pass 0 if there is none.
 //
-// A client's open transaction would keep the watchdog from taking a database's write lock, so the watchdog
-// kills the group first. The group must therefore tolerate being killed at any time.
+// A client's open transaction would keep the guard from taking a database's write lock, so the guard kills the
+// group first. The group must therefore tolerate being killed at any time.
 func (c *Client) Worker(pgid int) {
 	if c != nil {
 		c.page.setWorker(pgid)
 	}
 }
 
-// Fenced reports whether the watchdog process has banned writes in the given epoch. A ban also covers all
-// earlier epochs. In a banned epoch, the node must neither make a database writable nor ship transactions.
+// Fenced reports whether the guard process has started to make the databases read-only in the given epoch or a
+// later one. If so, the node must neither make a database writable nor ship transactions in the given epoch.
 func (c *Client) Fenced(epoch uint64) bool { return c != nil && c.page.fenced() >= epoch }
 
 // Status returns the guard's current status.
@@ -244,8 +243,8 @@ func (c *Client) Status() Status {
 	return s
 }
 
-// processStatus returns the status of the watchdog process, using only data in memory. It omits the statistics
-// on missed deadlines, which are stored in a file.
+// processStatus returns the status of the guard process, using only data in memory. It omits the statistics on
+// missed deadlines, which are stored in a file.
 func (c *Client) processStatus() Status {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,8 +253,8 @@ func (c *Client) processStatus() Status {
 	return s
 }
 
-// Await waits for the node's watchdog process to start. It returns early if the watchdog fails or ctx is done,
-// and waits at most startTimeout.
+// Await waits for the node's guard process to start. It returns early if the guard fails or ctx is done, and
+// waits at most startTimeout.
 func (c *Client) Await(ctx context.Context) {
 	if c == nil {
 		return
@@ -273,10 +272,11 @@ func (c *Client) Await(ctx context.Context) {
 	}
 }
 
-// Run starts the watchdog process and restarts it whenever it dies, until ctx is done. It always returns nil.
+// Run starts the guard process and restarts it whenever it dies. When ctx is done, Run stops the guard. It
+// always returns nil.
 //
-// If a database is still writable at that point, the watchdog stays behind to make it read-only. A one-voter
-// cluster does not need this.
+// If a database is still writable at that point, the guard instead stays behind to make it read-only. A
+// one-voter cluster does not need this.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()
@@ -354,8 +354,8 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	cmd.Stderr = c.config.Output
 	cmd.ExtraFiles = []*os.File{c.page.file, c.self, wake} // The guard receives these as fdPage, fdNode and fdAlarm.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	// Clear the heartbeat of any previous watchdog process, so that the new one does not count as alive before
-	// it has started.
+	// Clear the heartbeat of any previous guard process, so that the new one does not count as alive before it
+	// has started.
 	c.page.setBeat(0)
 	if err := errors.Join(cmd.Start(), wake.Close()); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("start guard: %w", err), alarm.Close())
@@ -376,12 +376,12 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 		c.page.put(c.slot)
 	}
 	c.mu.Unlock()
-	// The watchdog process polls the other end of this pipe, so closing the pipe wakes it.
+	// The guard process polls the other end of this pipe, so closing the pipe wakes it.
 	_ = alarm.Close()
 	if open {
 		c.config.Logger.Warn("not all databases are fenced; the guard keeps running until they are",
 			"pid", cmd.Process.Pid)
-		// Leave the watchdog process running. After this process exits, the watchdog's new parent will reap it.
+		// Leave the guard process running. After this process exits, the guard's new parent will reap it.
 		return
 	}
 	select {

@@ -15,16 +15,16 @@ const (
 )
 
 const (
-	// pollInterval is the longest time that the watchdog process sleeps between checks of a lease that can
-	// expire. It cannot simply sleep until the lease deadline, because the node can move the deadline earlier,
-	// for example when the voters change.
+	// pollInterval is the longest time that the guard process sleeps while it has a lease deadline to enforce.
+	// It cannot simply sleep until that deadline, because the node can move the deadline earlier, for example
+	// when the voters change.
 	pollInterval = 100 * time.Millisecond
 	// holdPollInterval is how often to check for a lease renewal while writers are blocked. It is short, so
 	// that writers resume quickly.
 	holdPollInterval = 2 * time.Millisecond
-	// idlePollInterval is how often the watchdog process polls when it has no deadline to enforce. That is the
+	// idlePollInterval is how often the guard process polls when it has no deadline to enforce. That is the
 	// case if no database is writable, or if the node is the only voter and needs no lease renewals. The node
-	// wakes the watchdog when either changes.
+	// wakes the guard when either changes.
 	idlePollInterval = time.Second
 )
 
@@ -33,19 +33,20 @@ type decision struct {
 	wait time.Duration
 }
 
-// decide chooses the next step of the watchdog process, which must stop all writes when the node's lease ends.
+// decide chooses the next step of the guard process, which must stop all writes when the node's lease ends.
 //
-// A busy machine may run the watchdog late, so it takes SQLite's write locks shortly before the deadline. If
-// the node renews its lease, the watchdog releases them.
+// A busy machine may run the guard late, so it takes SQLite's write locks shortly before the deadline. If the
+// node renews its lease, the guard releases them.
 //
 // Marking the databases read-only cannot be undone in the same epoch. That step therefore comes only once the
-// deadline has passed or the node has died.
+// deadline has passed or the node has died. The guard keeps the locks until the marks are written, so that no
+// writer can slip in between.
 //
 // The inputs are:
 //   - dead: the node has exited.
 //   - stopped: the node is suspended, for example by SIGSTOP. The caller may pass false until the deadline is
 //     within [stoppedEarly].
-//   - held: the watchdog holds the write locks of all databases.
+//   - held: the guard holds the write locks of all databases.
 //   - v: the lease deadline, and the databases that are still to be made read-only.
 func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	switch {
@@ -67,12 +68,12 @@ func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 	return decision{wait: min(due-now, pollInterval)}
 }
 
-// needsGuard reports whether the watchdog process has a deadline to enforce: some database is writable, and the
+// needsGuard reports whether the guard process has a deadline to enforce: some database is writable, and the
 // node's lease can expire.
 func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadline != forever }
 
-// grace returns how long past the lease deadline the watchdog process still waits for a renewal. It waits only
-// if it holds every database's write lock, so that nothing can be written in the meantime.
+// grace returns how long past the lease deadline the guard process still waits for a renewal. It waits only if
+// it holds every database's write lock, so that nothing can be written in the meantime.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
 // holdEarly returns how long before the lease deadline to start blocking writers. A healthy node is not
@@ -83,14 +84,15 @@ func holdEarly(t table) time.Duration { return t.Margin }
 // SIGSTOP. Such a node cannot renew its lease, so there is little reason to wait.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
-// killTimeout returns how long a running node may hold a write lock after its lease ends. The watchdog process
+// killTimeout returns how long a running node may hold a write lock after its lease ends. The guard process
 // then kills the node, because it needs the lock to make the database read-only.
 //
 // The wait is safe, because the node's lock also blocks applications.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
-// lastLease remembers the highest lease deadline of an epoch, which is the one that the watchdog process must
-// meet. A node can give up its lease early, but the voters still wait for the full lease.
+// lastLease remembers the highest lease deadline of an epoch, in order to measure whether the guard process
+// blocked writers in time. The current deadline is unsuitable: a node can give up its lease early, while the
+// voters still honor the full lease.
 type lastLease struct {
 	epoch    uint64
 	deadline time.Duration
@@ -114,7 +116,7 @@ func (l *lastLease) remaining(epoch uint64, at time.Duration) time.Duration {
 	return l.deadline - at
 }
 
-// handledSet keeps the watchdog process from trying to make a database read-only twice in one epoch.
+// handledSet keeps the guard process from trying to make a database read-only twice in one epoch.
 type handledSet struct {
 	epoch uint64
 	names map[string]bool

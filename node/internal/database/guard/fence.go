@@ -20,8 +20,8 @@ const (
 	// fencedAll means that this watchdog process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
-	// fencedByNode means that the node, not its watchdog process, made one of the databases read-only.
-	// Notifying the voters is then the node's job.
+	// fencedByNode means that the node, not its guard process, made one of the databases read-only. Notifying
+	// the voters is then the node's job.
 	fencedByNode
 	// unfenceable means that a database could not be made read-only because its path is not a regular file.
 	unfenceable
@@ -30,8 +30,8 @@ const (
 )
 
 const (
-	// superviseInterval is how often the watchdog process checks on the node while making databases read-only.
-	// The node may have done that work itself, or may be hung with a write lock.
+	// superviseInterval is how often the guard process checks on the node while making databases read-only. The
+	// node may have done that work itself, or may be hung with a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
@@ -60,8 +60,8 @@ type job struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the job has finished
 	end  outcome       // result of the job; valid once done is closed
-	// blockedAt is when writes to the database stopped. It is valid only after the job has finished
-	// successfully.
+	// blockedAt is when writes to the database stopped. It is valid only after the job has finished with the
+	// outcome [fencedAll].
 	blockedAt time.Duration
 	// lockKept is set if a full disk prevented marking the database read-only. The write lock then stays held,
 	// to block writers instead.
@@ -77,8 +77,8 @@ func newFenceRound(g *guard, v view) *fenceRound {
 	return w
 }
 
-// run makes the databases read-only in parallel and returns the combined outcome. It runs in the watchdog
-// process, and leaves any remaining work to the node if the node restarts.
+// run makes the databases read-only in parallel and returns the combined outcome. It runs in the guard process,
+// and leaves any remaining work to the node if the node restarts.
 func (w *fenceRound) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -205,8 +205,8 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise checks on the node while its watchdog process is making the databases read-only. The watchdog drops
-// work that the node takes over. The result is true if the node has restarted and so takes over all of it.
+// supervise checks on the node while its guard process is making the databases read-only. The guard drops work
+// that the node takes over. The result is true if the node has restarted and so takes over all of it.
 //
 // A hung node that holds a write lock is killed, unless it has announced that lock with [Client.Locked].
 func (w *fenceRound) supervise() (superseded bool) {
@@ -245,8 +245,8 @@ func (w *fenceRound) supervise() (superseded bool) {
 	return false
 }
 
-// close closes the database files that the watchdog process opened in order to make them read-only. If a
-// database becomes writable again later, the watchdog reopens it.
+// close closes the database files that the guard process opened in order to make them read-only. If a database
+// becomes writable again later, the guard reopens it.
 func (w *fenceRound) close() {
 	for _, j := range w.jobs {
 		if err := j.fence.Close(); err != nil {

@@ -8,16 +8,15 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile names a file in the data directory that counts how often the watchdog process failed to block
-// writers before the lease expired. The watchdog writes the file, and the node reads it for its status. See
-// [Late].
+// lateFile names a file in the data directory that counts how often the guard process failed to block writers
+// before the lease expired. The guard writes the file, and the node reads it for its status. See [Late].
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
 )
 
-// Late summarizes the times when the watchdog process failed to block writers before the lease expired. Another
-// node may already have been accepting writes.
+// Late summarizes the times when the guard process blocked writers only after the lease had expired at the
+// voters. Another node may already have been accepting writes.
 type Late struct {
 	Count int           `json:"count"`
 	Worst time.Duration `json:"worst_ns"`
@@ -44,9 +43,9 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate durably records that the watchdog process failed to block writers before the lease expired, and by
-// how long it missed. It updates a file of statistics on such incidents. If that file is unreadable, the
-// statistics start over.
+// addLate durably records that the guard process failed to block writers before the lease expired, and by how
+// long it missed. It updates a file of statistics on such incidents. If that file is unreadable, the statistics
+// start over.
 func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}

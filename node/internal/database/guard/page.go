@@ -14,23 +14,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The node and its watchdog process communicate through a shared in-memory file. The first 4096 bytes hold
-// 8-byte words in native byte order, at these indexes:
+// The node and its guard process communicate through a shared in-memory file. The first 4096 bytes hold 8-byte
+// words in native byte order, at these indexes:
 //
 //	 0  magic number
 //	 1  layout version
 //	 2  update counter: even if copy 0 is current, odd if copy 1 is
 //	 8  copy 0 of the node's state, such as its epoch and lease deadline
 //	18  copy 1 of the node's state
-//	28  the last epoch in which the watchdog made databases read-only
-//	29  the watchdog's heartbeat
+//	28  the last epoch in which the guard made databases read-only
+//	29  the guard's heartbeat
 //	30  the process group that runs client SQL, or 0
 //
-// Each copy stores the fields of [slot] in order. The watchdog writes words 28 and 29, and the node writes the
-// others.
+// Each copy stores the fields of [slot] in order. The guard writes words 28 and 29, and the node writes the
+// others. The node also clears the heartbeat before it starts a guard.
 //
 // The rest of the file holds the list of writable databases as JSON, also in two copies. The node always
-// updates the copy that is not current, so that the watchdog can read a complete one.
+// updates the copy that is not current, so that the guard can read a complete one.
 const (
 	pageMagic   = 0x4452_4155_474e_534c // "LSNGUARD" in little-endian ASCII
 	pageVersion = 3
@@ -66,13 +66,12 @@ type slot struct {
 	length   int
 	sum      uint32
 	number   uint64 // incremented each time the table of databases is written
-	// These are the duration and the safety margin of the current lease. If the duration is zero, the watchdog
+	// These are the duration and the safety margin of the current lease. If the duration is zero, the guard
 	// process uses the node's configured values instead.
 	lease, margin time.Duration
 }
 
-// page is the memory that the node shares with its watchdog process. It is accessed atomically, in 64-bit
-// words.
+// page is the memory that the node shares with its guard process. It is accessed atomically, in 64-bit words.
 type page struct {
 	file  *os.File
 	data  []byte
@@ -189,7 +188,7 @@ func (p *page) setFenced(epoch uint64) {
 	}
 }
 
-// beat returns the time of the watchdog process's last heartbeat, on CLOCK_BOOTTIME.
+// beat returns the time of the guard process's last heartbeat, on CLOCK_BOOTTIME.
 func (p *page) beat() time.Duration      { return time.Duration(p.load(wordBeat)) }
 func (p *page) setBeat(at time.Duration) { p.store(wordBeat, uint64(at)) }
 
@@ -256,9 +255,9 @@ func (p *page) read() (view, error) {
 	}
 }
 
-// tableWriter writes the list of writable databases to an in-memory file that the node shares with its watchdog
-// process. It alternates between two regions of the file, so that the watchdog can read the previous list
-// during a write.
+// tableWriter writes the list of writable databases to an in-memory file that the node shares with its guard
+// process. It alternates between two regions of the file, so that the guard can read the previous list during a
+// write.
 type tableWriter struct {
 	regions [2]struct{ offset, size int64 }
 	end     int64 // end of the allocated regions
@@ -266,8 +265,9 @@ type tableWriter struct {
 	number  uint64
 }
 
-// write publishes the node's list of databases to the watchdog process, and records the list's location and
-// checksum in s. It alternates between two regions of shared memory, so the current list stays intact.
+// write stores the node's list of databases in shared memory, and records the list's location and checksum in
+// s. It alternates between two regions, so the current list stays intact. The guard process sees the new list
+// only after the caller publishes s with [page.put].
 func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {

@@ -21,11 +21,11 @@ const gcPercent = 100
 // node restarts it.
 const realTimeLimit = 1_000_000
 
-// prioritize locks the watchdog process's memory and raises the calling thread's priority, as far as permitted.
-// It returns a summary for the log. The caller must be locked to its thread.
+// prioritize locks the guard process's memory and raises the calling thread's priority, as far as permitted. It
+// returns a summary for the log. The caller must be locked to its thread.
 //
-// Other threads keep their normal priority for now, so that background work does not starve the main lsnode
-// process.
+// Other threads keep their normal priority for now, so that background work does not starve the node.
+// [boostThreads] raises their priority when writers must be blocked.
 func prioritize() string {
 	debug.SetGCPercent(gcPercent)
 	var done []string

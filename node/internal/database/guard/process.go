@@ -14,7 +14,7 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// process identifies the node's process, so that the watchdog process can monitor and kill it.
+// process identifies the node's process, so that the guard process can monitor and kill it.
 type process struct {
 	pid   int
 	pidfd int // Signals go through this descriptor, so they cannot hit a process that has reused the PID.

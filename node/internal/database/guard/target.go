@@ -20,10 +20,10 @@ const (
 	replaceTimeout = 3 * time.Second
 )
 
-// target is a writable database that the watchdog process keeps open, so that it can make the database
-// read-only quickly.
+// target is a writable database that the guard process keeps open, so that it can make the database read-only
+// quickly.
 //
-// A target is not safe for concurrent use. It belongs to the watchdog's main goroutine, which hands it to a
+// A target is not safe for concurrent use. It belongs to the guard's main goroutine, which hands it to a
 // dedicated goroutine when it must be made read-only. Slow steps, such as opening the files, run in the
 // background, at most one at a time.
 type target struct {

@@ -25,16 +25,16 @@ const (
 	fdAlarm = 5 // a pipe that the node writes to or closes to wake the guard
 )
 
-// ErrNotStarted means that the watchdog process was started by hand instead of by a node. [Watch] returns an
-// error that wraps it.
+// ErrNotStarted means that the guard process was started by hand instead of by a node. [Watch] returns an error
+// that wraps it.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
 // lingerTime limits how long the guard process waits for its dead node to restart. Meanwhile it keeps open the
 // databases that it made read-only, so that SQLite does not delete their WALs.
 const lingerTime = time.Minute
 
-// wakeDelay is the longest time that the watchdog process waits before it reacts to a change notification from
-// the node. The delay lets it handle a burst of notifications together.
+// wakeDelay is the longest time that the guard process waits before it reacts to a change notification from the
+// node. The delay lets it handle a burst of notifications together.
 const wakeDelay = 20 * time.Millisecond
 
 // notifyTimeout limits the time spent telling the voters that the databases are read-only.
@@ -134,7 +134,7 @@ func (g *guard) watch() error {
 		dead := g.node.dead()
 		v, err := g.page.read()
 		if err != nil {
-			// The node's state is unreadable, so keep using the previous list of databases.
+			// The node's list of databases is unreadable, so keep using the previous list.
 			v.table = g.table
 			if text := err.Error(); text != warned {
 				warned = text
@@ -184,8 +184,8 @@ func (g *guard) watch() error {
 	}
 }
 
-// The stopped method reports whether the node is suspended, as by SIGSTOP, with a writable database and little
-// or no lease left.
+// The stopped method reports whether the node is suspended, as by SIGSTOP. It skips the check and returns false
+// unless a database is writable and at most [stoppedEarly] remains until the lease deadline.
 func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
@@ -201,8 +201,8 @@ func (g *guard) held() bool {
 	return len(g.targets) > 0
 }
 
-// targetsKey summarizes the state that determines which databases the watchdog process keeps open. Comparing
-// two keys is a cheap way to tell whether that set of databases needs updating.
+// targetsKey summarizes the state that determines which databases the guard process keeps open. Comparing two
+// keys is a cheap way to tell whether that set of databases needs updating.
 type targetsKey struct {
 	// A counter that increases whenever the node rewrites its list of writable databases.
 	table      uint64
@@ -211,8 +211,8 @@ type targetsKey struct {
 	handledEpoch uint64
 }
 
-// maintainTargets keeps the node's writable databases open in the watchdog process, so that the watchdog can
-// make them read-only quickly if the lease ends. It closes databases that no longer need watching.
+// maintainTargets keeps open the databases that the guard process may have to make read-only, so that it can do
+// so quickly. It closes databases that no longer need watching.
 func (g *guard) maintainTargets(now time.Duration, v view) {
 	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
@@ -274,7 +274,7 @@ func (g *guard) release() {
 	}
 }
 
-// unhandled returns the node's writable databases, except those that the watchdog process has already tried to
+// unhandled returns the node's writable databases, except those that the guard process has already tried to
 // make read-only in the current epoch. Those need no second attempt, because the node cannot make them writable
 // again in the same epoch.
 func (g *guard) unhandled(v view) []Database {
@@ -284,8 +284,8 @@ func (g *guard) unhandled(v view) []Database {
 	return slices.DeleteFunc(slices.Clone(v.table.Databases), func(db Database) bool { return g.handled.names[db.Name] })
 }
 
-// awaitRestart keeps the databases open in the watchdog process after the node has died. It closes them when
-// the node restarts or lingerTime passes.
+// awaitRestart keeps the databases open in the guard process after the node has died. It closes them when the
+// node restarts or lingerTime passes.
 //
 // Otherwise SQLite would delete each WAL when the last application disconnects. The restarted node needs the
 // WAL to tell the operator how many commits were never replicated.
@@ -317,8 +317,8 @@ func (g *guard) sleep(wait time.Duration) {
 	}
 }
 
-// unboost undoes the real-time priority that the watchdog process gives its threads while it blocks writers.
-// The thread that runs the main loop keeps its priority.
+// unboost undoes the real-time priority that the guard process gives its threads while it blocks writers. The
+// thread that runs the main loop keeps its priority.
 func (g *guard) unboost() {
 	if g.restorePriority != nil {
 		g.restorePriority()
@@ -326,11 +326,12 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal forbids the node to make more databases writable in v's epoch. It returns v with an up-to-date list of
-// writable databases.
+// seal records in shared memory that v's epoch is fenced, which forbids the node to make more databases
+// writable in that epoch. It returns v with an up-to-date list of writable databases.
 //
-// The node may be making a database writable concurrently. The node lists the database and then checks for the
-// ban, while seal sets the ban and then reads the list. So at least one side sees the other's change.
+// The node may be making a database writable concurrently. The node lists the database and then checks the
+// fenced epoch, while seal sets the fenced epoch and then reads the list. So at least one side sees the other's
+// change.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -346,7 +347,7 @@ func (g *guard) seal(v view) view {
 // fenceAll makes all watched databases read-only. It then tells the voters, so that they can elect a new
 // primary without waiting for the lease to expire.
 //
-// It sends no message if a database stays writable, or if the main lsnode process takes over any of the work.
+// It sends no message if a database stays writable, or if the node takes over any of the work.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
@@ -423,7 +424,7 @@ func (g *guard) report(v view, began time.Time) {
 }
 
 // notifyVoters tells the voters that this node accepts no more writes in v's epoch, and returns how many
-// acknowledged. The watchdog process sends this message with the node's credentials.
+// acknowledged. The guard process sends this message with the node's credentials.
 func (g *guard) notifyVoters(v view) (heard int, err error) {
 	token, err := secure.LoadToken(filepath.Join(g.dataDir, secure.TokenFile))
 	if err != nil {
