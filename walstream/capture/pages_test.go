@@ -103,7 +103,8 @@ func TestShrinkAndGrow(t *testing.T) {
 }
 
 // An empty WAL does not prove that nothing was committed, because SQLite deletes the WAL when the last
-// connection closes. Resuming from an empty WAL must therefore fail with ErrDiscontinuous.
+// connection closes. If the WAL was deleted while capture was stopped, Resume must therefore fail with
+// ErrDiscontinuous.
 func TestEmptyWALProvesNothing(t *testing.T) {
 	w := newFixture(t, newDatabase(t))
 	w.start(nil)

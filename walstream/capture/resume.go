@@ -41,8 +41,8 @@ func (c *Capture) Resume(ctx context.Context) (err error) {
 	})
 }
 
-// Rebase starts capturing after [Capture.Resume] has failed. It finds the changed pages by comparing every page
-// with its checksum in Config.Table.
+// Rebase starts capturing when the WAL cannot show what has changed, for example after [Capture.Resume] has
+// failed. It finds the changed pages by comparing every page with its checksum in Config.Table.
 //
 // It ships those pages, if any, as one transaction and returns their number. [Capture.Run] may be called
 // afterwards.

@@ -14,8 +14,8 @@ import (
 // Rewritten is the error for pages of the database file that differ from the captured content although no
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
-	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. Pages that the caller
-	// has passed to [Capture.Ignore] are left out, so the list can be empty.
+	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. It omits pages that
+	// the caller has passed to [Capture.Ignore]. The list can be empty only if [Rewritten.Built] is true.
 	Pages []uint32
 	// Built is true if a page was overwritten outside SQLite and an application then committed a change to it.
 	// That commit has not been shipped.
@@ -41,7 +41,7 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 const maxMismatches = 4096
 
 // Below returns pages of the database file that were changed outside SQLite. It checks only page 1 and about
-// sampleSize evenly spaced pages.
+// sampleSize evenly spaced pages. It skips a page whose newest version is only in the WAL.
 //
 // The table must hold the page checksums as of the commit that ends at the given WAL frame.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
@@ -140,10 +140,10 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore lets capturing continue although the given pages were changed outside SQLite. A later commit to one of
-// those pages still causes [ErrRewritten], because the commit may be corrupt.
+// Ignore lets capturing continue although the given pages were changed outside SQLite. Capture still fails with
+// [ErrRewritten] if it detects a later commit to one of those pages, because that commit may be corrupt.
 //
-// A change to page 1 cannot be ignored: it is reported again when the database is idle.
+// A change to page 1 cannot be ignored reliably: the check of an idle database reports it again.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err

@@ -508,8 +508,9 @@ func TestMixtureIsNotShippedAfterClientCloses(t *testing.T) {
 	}
 }
 
-// A commit made before the database and its WAL were deleted is still shipped, even if a new file appears at
-// the path. The deleted files remain readable through open descriptors.
+// The test commits, and then deletes the database and its WAL. The commit must still be shipped, even after a
+// new file appears at the path. This is safe because both old files were seen to be gone before the new file
+// appeared.
 func TestCommitsOfRemovedFileAreShipped(t *testing.T) {
 	w := newRebasedFixture(t, nil)
 	before := w.c.Position()

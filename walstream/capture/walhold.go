@@ -13,10 +13,10 @@ const noLock = -1
 // walHold holds one of SQLite's WAL read locks, so that frames are not overwritten before they are captured. It
 // never releases one lock before it has the next. It is guarded by Capture.sem.
 //
-// The effect depends on the lock:
-//   - Locks 1 to 4 prevent a WAL restart.
-//   - Lock 0 allows a restart, but prevents checkpoints. The frames written afterwards are safe, because a
-//     second restart would need a checkpoint.
+//	lock 1 to 4, mark unused   the WAL cannot restart; every frame can be checkpointed
+//	lock 0                     nothing can be checkpointed; the WAL may restart once
+//
+// Frames written after that restart are safe, because a second restart would need a checkpoint.
 type walHold struct {
 	db   *sqlitedb.DB
 	held int // index of the read lock, or noLock

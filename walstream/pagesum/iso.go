@@ -66,7 +66,8 @@ func fold(s *[foldWords]uint64, b *[foldBytes]byte) {
 // remainder reduces the final 64 words of state to the 64-bit CRC. It shrinks them to 8 words, then 2, then 1,
 // by the method that [ISO] explains.
 //
-// The bit order is reversed, so multiplying by x is a right shift.
+// The bit order is reversed, so multiplying by x is a right shift. The bits shifted out belong to the preceding
+// word.
 func remainder(s *[foldWords]uint64) uint64 {
 	for i := range foldWords - 8 {
 		v := s[i]

@@ -24,11 +24,11 @@ import (
 //	                                ◀─  record …, end (when following, also ping …)
 //	pong                            ─▶
 //
-//	repair database, …              ─▶
+//	repair database, expired        ─▶
 //	                                ◀─  snapshot position and size
 //	compare hashes of ranges        ─▶                    ┐
 //	                                ◀─  differ            │ repeated for each
-//	sums of ranges that differ      ─▶                    │ batch of ranges
+//	sums of ranges that differ      ─▶                    │ window of ranges
 //	                                ◀─  pages …, settled  ┘
 //	                                ◀─  end
 //
@@ -37,10 +37,10 @@ import (
 // A "since" request asks for the transactions after a position. With its follow option, the server keeps
 // sending new transactions as they arrive.
 //
-// A "repair" request asks for the pages in which the client's replica differs from the server's database. The
-// client sends a hash of each range of consecutive pages, and the server replies with the ranges that differ.
-// The client sends the page checksums of those ranges. The server sends the differing pages, and ends the batch
-// with a "settled" frame.
+// A "repair" request asks for the pages in which the client's replica differs from the server's database.
+// Consecutive pages form a range, and the ranges compared in one round form a window. The client sends a hash
+// of each range, and the server replies with the ranges that differ. The client sends the page checksums of
+// those ranges. The server sends the differing pages, and ends the window with a "settled" frame.
 //
 // The server may send an error frame in place of any other, and then closes the connection. After a "since"
 // request without the follow option has ended, the client may send another hello and request. Older servers

@@ -199,9 +199,10 @@ func (a *repairReceiver) window(first uint32, n int) error {
 	return a.receivePages(rangeLast(first+uint32(n)-1, a.header.PageCount))
 }
 
-// receivePages receives pages from the server and stores them on disk, until the server signals the end of the
-// current batch. It rejects page numbers above upTo. Even after an error, it writes out the pages received so
-// far, so that a retry need not fetch them again.
+// receivePages receives pages from the server and stores them in the on-disk spool. It stops when the server
+// has sent all differing pages of the ranges just compared. It rejects page numbers above upTo.
+//
+// Even after an error, it writes out the pages received so far, so that a retry need not fetch them again.
 func (a *repairReceiver) receivePages(upTo uint32) (err error) {
 	defer func() {
 		if ferr := a.q.Spool.flush(); ferr != nil {

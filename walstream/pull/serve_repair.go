@@ -48,7 +48,8 @@ func (s *Server) repair(ctx context.Context, l *link, q *repairRequest) (err err
 // repairReadBytes is the maximum size of one read of consecutive pages.
 const repairReadBytes = 256 << 10
 
-// maxDoublings limits how often the server doubles its time limit for a page transfer that keeps timing out.
+// maxDoublings limits how many times the server doubles its time limit for a repair that keeps timing out. The
+// time limit starts at [ServerConfig.SnapshotAge].
 const maxDoublings = 8
 
 // repairSender is the server side of a repair. It sends a client the pages of one snapshot that differ from
