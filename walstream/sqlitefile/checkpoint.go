@@ -191,6 +191,8 @@ func (c *checkpointer) run() error {
 
 // pagesToCopy returns the pages to checkpoint, in ascending order. These are the database's pages whose newest
 // WAL frame is in the range (c.from, c.to].
+//
+// A page with a frame after c.to can be skipped, because new readers get the page from that frame.
 func (c *checkpointer) pagesToCopy() ([]pageFrame, error) {
 	// Limit the initial capacity, because a damaged header can claim billions of frames.
 	pages := make([]pageFrame, 0, min(c.header.MaxFrame-c.from, 1<<16))

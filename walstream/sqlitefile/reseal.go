@@ -53,8 +53,9 @@ func (w *Writer) reseal() (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Repair the earliest frame last. If the process dies midway, that frame still lacks its checksum, so the
-	// next attempt finds it and redoes all the work.
+	// Publish the new checksum in the wal-index header first, and repair the earliest frame last. If the
+	// process dies midway, that frame still lacks its checksum, so the next attempt finds it and redoes all the
+	// work.
 	h := w.hdr
 	h.Cksum = sealed[len(sealed)-1]
 	if err := w.f.Index.publish(h); err != nil {

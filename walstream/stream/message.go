@@ -28,10 +28,11 @@ const (
 // Message is one message that the primary sends to its followers over NATS.
 type Message struct {
 	Kind MessageKind
-	// Header describes the message's transaction. A test message has no transaction, and sets only the database
-	// and position.
+	// Header describes the message's transaction. A message of kind [Standing] has no transaction, and only its
+	// database and position are meaningful.
 	//
-	// Header.Place is set only if the message contains the transaction's pages.
+	// Header.Place, the transaction's location in the primary's WAL, is set only if the message contains the
+	// transaction's pages.
 	Header walstream.Header
 	// Record is the encoded transaction, whose CRC has been verified. It is nil unless the message carries a
 	// complete transaction (Kind is Whole). The receiver may retain it.

@@ -72,7 +72,8 @@ func (s *Sealer) SetKeys(keys ...Key) error {
 //
 //	version (1) | kind (1) | key ID (4) | position (24) | nonce (24) | ciphertext
 //
-// The kind byte marks the message as encrypted. The position is the one at which the enclosed transaction ends.
+// The kind is always sealedKind, which marks the message as encrypted. The position is the one at which the
+// enclosed transaction ends.
 //
 // The cipher also authenticates a fixed label, the fields before the nonce, and the length-prefixed cluster ID
 // and database name.

@@ -158,8 +158,8 @@ func (s *Subscriber) subscribe(nc *nats.Conn) (*nats.Subscription, error) {
 		err = nc.FlushTimeout(s.cfg.Timeout)
 	}
 	if denied := nc.LastError(); errors.Is(denied, nats.ErrPermissionViolation) {
-		// The NATS client reports a denied subscription only through LastError. The server has sent any denial
-		// by the time it answers FlushTimeout's ping.
+		// The calls above do not fail if the server denies the subscription, so check LastError. The server has
+		// sent any denial by the time it answers FlushTimeout's ping.
 		err = denied
 	}
 	return sub, err

@@ -10,8 +10,10 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog/format"
 )
 
-// Append adds a transaction to the log. It is durable after [Log.Sync]. A record of kind KindBase is passed to
-// [Log.Base] instead, which discards the database's earlier history.
+// Append adds a transaction to the log. It is durable after [Log.Sync].
+//
+// t may also be an epoch record, which starts a new epoch without changing any page. A record of kind KindBase
+// is passed to [Log.Base] instead, which discards the database's earlier history.
 //
 // If the caller has already encoded t with [walstream.Encode], it can pass the records to save work.
 //

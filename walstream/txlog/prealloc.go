@@ -18,8 +18,8 @@ const (
 // new file size or block allocation to persist, which halves its duration on a shared disk. Bulk appends skip
 // preallocation because it would write every byte twice. The zeros field is guarded by Log.write.
 type preallocator struct {
-	// This flag is true if the last fsync wrote little data. Log space is preallocated only then, because only
-	// small appends benefit.
+	// small enables the preallocation of log space, which benefits only small appends. It is set after an fsync
+	// that covered little data, all in one segment file.
 	small atomic.Bool
 	zeros []byte
 }

@@ -19,7 +19,8 @@ import (
 // log record may be retained.
 //
 // Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnLine] if a
-// transaction that it has already yielded is discarded.
+// transaction that it has already yielded is discarded. Otherwise it continues, and also yields any
+// transactions that have replaced the discarded ones.
 //
 // The loop ends at the first error, such as:
 //   - [ErrTruncated]: the position is older than the log.

@@ -105,8 +105,9 @@ func (r *recovery) remove(i int) error {
 // durableBeyond searches a segment file for proof that the log had been synced past the given location. Damage
 // at that location is then real corruption, not an interrupted write.
 //
-// The proof is either a record of a later sync, or the footer of a later segment. Records are searched from the
-// given file offset.
+// One proof is a durability marker, written after a sync, that names a later location. The search for markers
+// starts at the given file offset. The other proof is the footer of a later segment, because a footer is
+// written only after all preceding data is durable.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {

@@ -19,8 +19,8 @@ type segment struct {
 	no   uint64
 	file file
 	head format.Head
-	// begin is the offset at which the segment's log entries start. Before it come the file header and a list
-	// of each database's position.
+	// begin is the offset at which the segment's log entries start. Before it come the file header and the
+	// roster, a list of each database's position.
 	begin int64
 	refs  atomic.Int32 // reference count, held by the log and its readers; the file is closed at 0
 

@@ -31,10 +31,10 @@ func (t *Tail) Close() {
 	delete(t.log.mu.tails, t)
 }
 
-// Next waits until a sync has covered new transactions, and returns the names of their databases. It syncs the
-// log itself if necessary.
+// Next returns the names of the databases with data that became durable since the previous call. It blocks
+// until there is at least one name, and syncs the log itself if necessary.
 //
-// A listed database may also have transactions that are not durable yet.
+// The result can also name a database whose new data arrived during the last fsync and is not durable yet.
 func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	for {
 		appended := t.log.Notify(anyDatabase)
@@ -56,8 +56,8 @@ func (t *Tail) Next(ctx context.Context) ([]string, error) {
 	}
 }
 
-// drain returns and clears the names of the databases that were changed and then synced. The boolean result is
-// true if the whole log is durable.
+// drain returns and clears the names of the changed databases that [Tail.Next] has yet to report. The boolean
+// result is true if the whole log is durable.
 func (t *Tail) drain() (names []string, synced bool) {
 	t.log.mu.Lock()
 	defer t.log.mu.Unlock()

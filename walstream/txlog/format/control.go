@@ -25,11 +25,10 @@ const (
 	// record before that location as corruption, and a bad record after it as an incomplete write left by a
 	// crash.
 	KindMark = 1
-	// KindVoid marks a log entry that cancels one database's most recent records, from a given log location
-	// onward.
+	// KindVoid is a frame that discards one database's most recent records, from a given log location onward.
 	KindVoid = 2
-	// KindRoster marks a log entry that repeats one database's latest transaction header at the start of a
-	// segment. The database's position thus stays known after older segments are deleted.
+	// KindRoster is a frame that repeats one database's latest transaction header at the start of a segment.
+	// The database's position thus stays known after older segments are deleted.
 	KindRoster = 3
 
 	// MarkSize is the length in bytes of a [KindMark] frame, which records how far the log is durable.
@@ -126,8 +125,8 @@ func AppendRoster(b []byte, last *walstream.Header) []byte {
 	return appendControl(b, KindRoster, appendOptionalHeader(nil, last))
 }
 
-// ParseRoster decodes the transaction header in the body of a [KindRoster] log entry. It returns false if the
-// body is malformed.
+// ParseRoster decodes the transaction header in the body of a [KindRoster] frame. It returns false if the body
+// is malformed.
 func ParseRoster(body []byte) (last walstream.Header, ok bool) {
 	last, rest, err := parseOptionalHeader(body)
 	return last, err == nil && len(rest) == 0 && last.Kind != 0

@@ -116,7 +116,7 @@ func (x *Index) span(seg uint64, name string) *format.Span {
 	return sp
 }
 
-// Rebase forgets a database's history and starts its log afresh at the position in h. The last two arguments
+// Rebase forgets a database's history and starts its log afresh at the position h.Post. The last two arguments
 // say where h itself is stored in the log.
 func (x *Index) Rebase(h *walstream.Header, at, end format.Location) {
 	x.Moves++
