@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// The watchdog process does not try to make the same database read-only twice in one epoch. When the node's
-// list of writable databases grows, only the new ones are processed. In a new epoch, all listed databases are
+// The guard process does not try to make the same database read-only twice in one epoch. When the node's list
+// of writable databases grows, only the new ones are processed. In a new epoch, all listed databases are
 // processed again.
 func TestEachIsDealtWithOnce(t *testing.T) {
 	g := &guard{}
@@ -43,7 +43,7 @@ func TestEachIsDealtWithOnce(t *testing.T) {
 	}
 }
 
-// The watchdog process must also watch a database that becomes writable just as the lease ends.
+// The guard process must also watch a database that becomes writable just as the lease ends.
 func TestOpenedWhileTheEpochEnds(t *testing.T) {
 	node, shared := newTestPage(t)
 	var writer tableWriter

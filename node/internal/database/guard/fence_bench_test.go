@@ -167,8 +167,8 @@ func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, p
 			if err != nil {
 				s.t.Fatal(err)
 			}
-			// PID -1 means an open file description (OFD) lock. The node's watchdog process uses such locks and
-			// applications do not, so the watchdog holds this one.
+			// PID -1 means an open file description (OFD) lock. The node's guard process uses such locks and
+			// applications do not, so the guard holds this one.
 			return held && pid == -1
 		})
 		if len(unlocked) == 0 {

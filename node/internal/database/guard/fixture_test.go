@@ -51,18 +51,18 @@ func TestMain(m *testing.M) {
 // testTiming has a short lease, so that a hung node is killed soon after its lease deadline.
 var testTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 600 * time.Millisecond, Margin: 100 * time.Millisecond}}
 
-// slowTiming makes the watchdog process block writers ten seconds before the lease deadline, which gives a test
+// slowTiming makes the guard process block writers ten seconds before the lease deadline, which gives a test
 // time to observe them blocked. Its long lease keeps a slow node from being killed as hung.
 var slowTiming = cluster.Timing{Timing: lease.Timing{Renewal: 50 * time.Millisecond, Lease: 2 * time.Minute, Margin: 10 * time.Second}}
 
-// beNode runs a fake primary that registers one writable database with its watchdog process. It then executes
+// beNode runs a fake primary that registers one writable database with its guard process. It then executes
 // commands from standard input. By default each lease renewal lasts a minute, so that a busy machine does not
 // let the lease expire. The options string may contain:
 //
 //   - "slow": use a very long lease and safety margin.
 //   - "locked": hold the database's write lock.
 //   - "sole": act as the only voter, whose lease never expires.
-//   - "disk full": tell the watchdog that the node holds the write lock on purpose. A real node blocks writers
+//   - "disk full": tell the guard that the node holds the write lock on purpose. A real node blocks writers
 //     that way when a full disk keeps it from marking the database read-only.
 func beNode(options, dir, path string) error {
 	timing := testTiming
@@ -222,7 +222,7 @@ func newFixture(t *testing.T, options string) *fixture {
 	return s
 }
 
-// openPage opens the memory that the node shares with its watchdog process.
+// openPage opens the memory that the node shares with its guard process.
 func (s *fixture) openPage() {
 	s.t.Helper()
 	links, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.node.Process.Pid))
@@ -245,8 +245,8 @@ func (s *fixture) openPage() {
 	s.t.Fatal("the node shares no memory")
 }
 
-// cleanup kills the node and waits for its watchdog process to exit. The watchdog may be waiting for a node
-// restart, so cleanup fakes one.
+// cleanup kills the node and waits for its guard process to exit. The guard may be waiting for a node restart,
+// so cleanup fakes one.
 func (s *fixture) cleanup() {
 	_ = s.node.Process.Kill()
 	// If setup failed early, no goroutine is waiting for the node process. Reap it here.
@@ -314,7 +314,7 @@ func (s *fixture) awaitPoll() {
 // prepared reports whether a guard has the database open.
 func (s *fixture) prepared() bool { return s.holdsOpen(s.path + "-shm") }
 
-// holdsOpen reports whether one of the node's watchdog processes has the file at path open.
+// holdsOpen reports whether one of the node's guard processes has the file at path open.
 func (s *fixture) holdsOpen(path string) bool {
 	for _, pid := range s.guards() {
 		links, _ := filepath.Glob("/proc/" + pid + "/fd/*")

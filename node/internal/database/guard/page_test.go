@@ -200,8 +200,7 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// When a lease's timing changes, the watchdog process must use the new settings to decide when to block
-// writers.
+// When a lease's timing changes, the guard process must use the new settings to decide when to block writers.
 func TestMarginFollowsDeadline(t *testing.T) {
 	c, err := Open(Config{Timing: cluster.TimingLAN()})
 	if err != nil {
@@ -306,8 +305,7 @@ func TestNilClient(t *testing.T) {
 	}
 }
 
-// A change from an unlimited lease to an expiring one must wake the watchdog process. Ordinary renewals must
-// not.
+// A change from an unlimited lease to an expiring one must wake the guard process. Ordinary renewals must not.
 func TestCalledWhenTheLeaseBeginsToEnd(t *testing.T) {
 	c, err := Open(Config{Node: "a", DataDir: t.TempDir(), Timing: testTiming})
 	if err != nil {

@@ -73,7 +73,7 @@ func TestGuardIsPrepared(t *testing.T) {
 	s.eventually("the guard has the new database open", s.prepared)
 }
 
-// The watchdog process blocks writers when the lease is about to expire, and unblocks them after a renewal. It
+// The guard process blocks writers when the lease is about to expire, and unblocks them after a renewal. It
 // does the same when the node gets SIGSTOP and then SIGCONT.
 func TestHoldIsUndone(t *testing.T) {
 	t.Parallel()
@@ -92,8 +92,8 @@ func TestHoldIsUndone(t *testing.T) {
 	s.wantWritable("the node went on in time")
 }
 
-// If a long transaction makes the watchdog process miss its deadline for stopping writes, the node's status
-// shows that even after a restart.
+// If a long transaction makes the guard process miss its deadline for stopping writes, the node's status shows
+// that even after a restart.
 func TestLateIsKept(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "sole")
@@ -116,8 +116,8 @@ func TestLateIsKept(t *testing.T) {
 	}
 }
 
-// An application's write transaction may outlast the lease. The watchdog process must wait for it to finish,
-// and must not kill the node as hung.
+// An application's write transaction may outlast the lease. The guard process must wait for it to finish, and
+// must not kill the node as hung.
 func TestApplicationWrites(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -166,7 +166,7 @@ func TestOrderlyEnd(t *testing.T) {
 }
 
 // The WAL must survive when a node is killed. SQLite deletes a WAL when the last connection closes. To prevent
-// that, the node's watchdog process keeps the database open after making it read-only.
+// that, the node's guard process keeps the database open after making it read-only.
 func TestWALIsKeptForNextLife(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")
@@ -206,8 +206,8 @@ func TestReplacedInSteps(t *testing.T) {
 	for range 3 {
 		before := s.page.beat()
 		s.eventually("the guard looks", func() bool {
-			// Keep updating the file's modification time, so that the watchdog process believes that the file
-			// is still being copied.
+			// Keep updating the file's modification time, so that the guard process believes that the file is
+			// still being copied.
 			if err := os.Chtimes(s.path, time.Time{}, time.Now()); err != nil {
 				t.Error(err)
 			}

@@ -25,8 +25,8 @@ func (w *world) elect() {
 	}
 	up = slices.DeleteFunc(up, func(n *node) bool { return n.witness })
 	w.turn = (up[0].id + 1) % len(w.nodes)
-	// When a primary dies, its watchdog process makes the database read-only before the lease expires. An
-	// election waits for that expiry, so let the watchdogs act first.
+	// If a guard process outlives its primary, it makes the database read-only before the lease expires. An
+	// election waits for that expiry, so let the guards act first.
 	for _, n := range w.nodes {
 		w.fenceByGuard(n)
 	}
@@ -105,7 +105,7 @@ func (w *world) sync() bool {
 	return false
 }
 
-// fenceByGuard simulates the watchdog process, which makes the database read-only once after lsnode has died.
+// fenceByGuard simulates the guard process, which makes the database read-only once after lsnode has died.
 func (w *world) fenceByGuard(n *node) {
 	if !n.guard {
 		return
@@ -122,8 +122,8 @@ func (w *world) start(n *node) {
 	n.up, n.role, n.open, n.lastQuarantined, n.repairedTo, n.captured, n.guard, n.ready = true, follower, nothing, content{}, 0, walPosition{}, false, false
 }
 
-// die simulates the death of the node's lsnode process. The boolean says whether the watchdog process survives
-// to make a primary's database read-only.
+// die simulates the death of the node's lsnode process. The boolean says whether the guard process survives to
+// make a primary's database read-only.
 func (w *world) die(n *node, guard bool) {
 	n.guard = guard && n.open != nothing && n.role == primary && (n.rec.maybeDirty && n.rec.file == n.open.file || w.rules.closeAny)
 	n.guarded = n.open

@@ -86,8 +86,8 @@ const (
 const (
 	// Capture accepts the file's current content as authoritative, and replicates it.
 	Capture Action = iota + 100
-	// HandOver passes the primary role to another node, because a damaged file can be repaired only on a
-	// follower.
+	// HandOver gives up the primary role, so that the damaged database file can be repaired. A file is repaired
+	// only while no application can write to it.
 	HandOver
 	// StepDown gives up the primary role because the database file cannot be trusted, for example after it was
 	// replaced. The file's new content is not replicated.
@@ -136,7 +136,7 @@ func Decide(o Observation) Action {
 		return Quarantine
 	case relation != Equal && o.LogSuffices:
 		// Bring the file up to date from the local log. This includes commits that the cluster lost in a
-		// failover, so that a later backup of the file preserves them.
+		// failover, so that a later step can quarantine them by copying the file.
 		return Repair
 	case o.DivergedTail:
 		return Quarantine

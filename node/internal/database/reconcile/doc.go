@@ -12,10 +12,10 @@
 // A repair overwrites data. If the cluster may lack that data, the node first saves a copy of the file, which
 // is called quarantining it. The decisions rest on three invariants:
 //
-//   - Applications cannot write to a replica, because byte 18 of its header makes it read-only. A known replica
-//     that has this flag therefore holds only logged commits. It needs quarantining only if a failover
-//     discarded some of them. Any other file that has diverged from the log is quarantined before it is
-//     changed.
+//   - A file is fenced if byte 18 of its header makes it read-only for applications. A fenced file that the
+//     node knows as its replica holds no application data of its own. It needs quarantining only if a failover
+//     discarded some of its logged commits. Any other file that has diverged from the log is quarantined before
+//     it is changed.
 //   - The WAL can prove that new commits belong to this database. Its salts and checksums must continue from
 //     the last logged commit, and the pages that were already logged must be intact.
 //   - A file is repaired only while no application can write to it.

@@ -36,8 +36,8 @@ func (w *world) revoke(wal int) {
 	w.wals[wal].fenced, w.wals[wal].revoked = true, !w.rules.noRevoke
 }
 
-// closeDisagreeing simulates recovery from a truncated WAL: lock clients out, save a copy, and close the file.
-// Each call performs one step, so that the simulation can crash the node between steps.
+// closeDisagreeing simulates recovery from a truncated WAL: lock clients out, quarantine the content, and close
+// the file. Each call performs one step, so that the simulation can crash the node between steps.
 func (w *world) closeDisagreeing(n *node) {
 	c, _ := w.viewOf(n.open)
 	switch {

@@ -27,8 +27,8 @@ func (w *world) ownOnly(wal int) bool {
 	return !slices.ContainsFunc(w.wals[wal].commits, func(c commit) bool { return !c.own })
 }
 
-// resetFound restarts the search for surviving commits. It begins with those in the cluster's history and in
-// the copies that nodes have set aside.
+// resetFound restarts the search for surviving commits. It begins with those in the cluster's history, in
+// quarantine, and in files that lsnode has renamed.
 func (w *world) resetFound() {
 	w.found = append(w.found[:0], make([]bool, len(w.states))...)
 	for _, n := range w.living() {

@@ -36,10 +36,10 @@ type node struct {
 	reader          pair // files that a long-running reader has open
 	mark            int  // Number of WAL commits that the long-running reader sees. Checkpoints stop there.
 	unnoticedChange bool // an operator changed the file, and lsnode has not dealt with it yet
-	// guard is set while a watchdog process has work pending: lsnode has died, and the watchdog is about to
-	// make the database read-only.
+	// guard is set while a guard process has work pending: lsnode has died, and the guard is about to make the
+	// database read-only.
 	guard bool
-	// The database file and WAL that the simulated watchdog makes read-only after lsnode dies.
+	// The database file and WAL that the simulated guard process makes read-only after lsnode dies.
 	guarded pair
 	witness bool  // votes, but has no database
 	dead    bool  // permanently down

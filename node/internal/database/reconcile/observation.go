@@ -31,7 +31,7 @@ const (
 )
 
 // Observation holds the facts about a database file from which [Decide] chooses an action. Some facts are
-// expensive to check, so their fields may be left unset if they cannot affect that choice.
+// expensive to check, so the observer may skip them and leave their fields unset.
 type Observation struct {
 	Path PathState
 	// Quiescent is set unless another process seems to be still changing the files. While it is false, lsnode

@@ -15,7 +15,7 @@ type rules struct {
 	//   - keepWAL: the WAL is not left over from a replaced file.
 	anySalt, anyFrame, notBelow, markInWAL, keepWAL bool
 	// Each of these fields injects one bug into the simulated node:
-	//   - dropNameless: close a deleted or replaced database without saving a copy.
+	//   - dropNameless: close a deleted or replaced database without quarantining it.
 	//   - bareWAL: start a replica's WAL without the header page that marks it read-only.
 	//   - trustDead: count on another node's replica even if that node is down.
 	//   - staleWAL: leave a replaced file's WAL next to the new file.
@@ -62,5 +62,5 @@ func (r *rules) weakenAction(o Observation, a Action) Action {
 }
 
 // cut is a deliberately unsafe action for tests. It drops commits from the end of a node's transaction log
-// without first saving a copy of them.
+// without first quarantining them.
 const cut Action = -1

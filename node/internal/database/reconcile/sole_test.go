@@ -46,7 +46,7 @@ func (s *sole) happen(c chooser) {
 }
 
 // capture simulates one check of the primary's database file, and returns the action that DecidePrimary chose.
-// It logs the changed pages, but leaves out those recognized as corrupt.
+// For Capture, it logs all pages. For ReportDamage, it logs only the pages that commits changed.
 func (s *sole) capture() Action {
 	o := Observation{Quiescent: true, Readable: true, MaybeDirty: true, MatchesRecord: true, WALContinues: true, ExtraCommits: s.built}
 	switch {
@@ -72,8 +72,8 @@ func (s *sole) capture() Action {
 	return a
 }
 
-// A cluster's only voter never steps down, even if its database is replaced with an older copy. It also never
-// logs a page that it has recognized as corrupt.
+// A cluster's only voter never steps down, even if its database is replaced with an older copy. A check that
+// reports damage does not log the corrupt pages.
 func TestSingleVoter(t *testing.T) {
 	for seed := range uint64(5000) {
 		c := random{rand.New(rand.NewPCG(seed, 7))}

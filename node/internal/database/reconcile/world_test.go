@@ -61,7 +61,7 @@ type counts struct {
 	// The number of acknowledged commits missing from the cluster's final database, not counting losses excused
 	// by injected faults.
 	off int
-	// The number of copies saved for manual recovery whose commits all survived in the cluster anyway.
+	// The number of quarantined copies whose commits all survived in the cluster anyway.
 	needless int
 }
 
