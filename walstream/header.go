@@ -83,8 +83,8 @@ func validPageSize(n uint32) bool {
 //	 4  WAL frame number
 //	 8  WAL frame checksum
 //
-// Real device numbers leave the highest bit unused. It is set if the number of commits in the transaction is
-// uncertain.
+// Real device numbers leave the highest bit unused. That bit stores h.Uncounted, which is set if the number of
+// commits in the transaction is uncertain.
 func AppendHeader(b []byte, h *Header) []byte {
 	be := binary.BigEndian
 	b = append(b, byte(len(h.Database)))

@@ -21,10 +21,10 @@ const (
 	KindBase Kind = 3
 )
 
-// Place is the location in the primary's WAL at which a transaction ends, or zero if unknown.
+// Place is the location in the primary's WAL at which a transaction ends, or zero if unknown. It is logged with
+// the transaction, but the location is meaningful only on the node that read that WAL.
 //
-// When that same node resumes reading its WAL, it uses the location to verify that it missed no commit. Other
-// nodes have no use for it.
+// When that node resumes reading its WAL, it uses the location to verify that it missed no commit.
 type Place struct {
 	BootID  [16]byte // the kernel's boot ID
 	Device  uint64   // device number of the database file

@@ -208,8 +208,8 @@ func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }
 
-// closeExceptions ends the periods in which an injected fault excuses failed or stale reads on a node. It
-// records those periods in the test history.
+// closeExceptions ends the periods in which an injected fault excuses a node's replica for being missing,
+// stalled or stale. It records those periods in the test history.
 func (a *injector) closeExceptions() {
 	for _, x := range a.openExceptions {
 		x.Until = app.Clock()

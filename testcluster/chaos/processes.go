@@ -46,8 +46,9 @@ func (a *injector) killPrimaryHost() error {
 	return err
 }
 
-// killUnguarded kills both lsnode and its watchdog on the primary, so the application there keeps committing
-// even after a failover. When lsnode restarts, it must quarantine those commits.
+// killUnguarded kills both lsnode and its guard process on the primary, so nothing can make the database
+// read-only. The application there keeps committing even after a failover. When lsnode restarts, it must
+// quarantine those commits.
 func (a *injector) killUnguarded() error {
 	old, err := a.primary()
 	if err != nil {

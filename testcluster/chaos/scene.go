@@ -311,8 +311,8 @@ func (s *scenario) resumeWriters(n *testcluster.Node) {
 	}
 }
 
-// awaitFenced waits until a new test write to each of a node's databases has been rejected, and returns the
-// [app.Clock] time.
+// awaitFenced waits until a node has rejected a new test write to each of the workload's databases. It returns
+// the current [app.Clock] time.
 func (s *scenario) awaitFenced(ctx context.Context, n *testcluster.Node) (int64, error) {
 	for name, p := range s.hosts[n].probers {
 		before := p.Last().Refused
@@ -368,8 +368,8 @@ func (s *scenario) stopWriters() {
 // stopObservers stops the test processes that read the databases or test whether they are writable. It returns
 // the readers' errors by node and database.
 //
-// The nil node holds errors from the control group, which reads a database without lsnode. Those are keyed by
-// SQLite client.
+// The entry for the nil node holds errors from the baseline readers, which read a database without lsnode.
+// Those errors are keyed by SQLite client.
 func (s *scenario) stopObservers() map[*testcluster.Node]map[string]string {
 	readErrors := map[*testcluster.Node]map[string]string{nil: {}}
 	for client, c := range s.baselineReaders {

@@ -21,7 +21,8 @@ type Row struct {
 	// Excepted counts the lost commits that are expected because of an injected fault. Such a commit was made
 	// on a node that was not primary, while the fault prevented lsnode from blocking writes there.
 	Excepted int `json:"excepted"`
-	// AtLeast is the number of saved database files whose count of lost commits is only a lower bound.
+	// AtLeast counts the saved database files whose number of lost commits is only a lower bound. Such a file
+	// is in quarantine, or lsnode renamed it to make room for a replica.
 	AtLeast     int             `json:"at_least"`
 	Restarts    int             `json:"restarts"`
 	Unwritten   time.Duration   `json:"unwritten"`

@@ -75,10 +75,10 @@ func (a *injector) setStoreFaults(f s3server.Faults, nodes ...*testcluster.Node)
 	}
 }
 
-// The function two wraps a fault for a two-host cluster. The wrapper first waits until both hosts are up and
-// the archive is available as tiebreaker.
+// The function two wraps a fault for a two-host cluster, in which the archive is the third voter. The wrapper
+// first waits until both hosts are up and the archive can vote.
 //
-// Half of the time, it does not insist that the cluster has fully recovered from the previous outage.
+// Half of the time, it also waits until the hosts no longer need the archive's vote for a quorum.
 func two(inject func(*injector) error) func(*injector) error {
 	return func(a *injector) error {
 		rest := a.rng.IntN(2) == 0

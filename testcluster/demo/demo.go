@@ -20,7 +20,7 @@ type Options struct {
 	// Terminal is true if Out is a terminal. The demo then shows a live table instead of plain lines.
 	Terminal bool
 	Keep     bool // keep the files even after success
-	// If Two is set, the demo uses two hosts and the archive as tiebreaker, instead of three nodes.
+	// If Two is set, the demo uses two hosts instead of three, with the archive as the third voter.
 	Two bool
 	Dir string // directory to create for the files; if empty, a temporary one
 }

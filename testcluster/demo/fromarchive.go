@@ -84,7 +84,7 @@ func (s *scenario) saveToken(ctx context.Context) (token string, err error) {
 	return token, nil
 }
 
-// destroyNodes kills all nodes and their watchdog processes, and deletes their data directories and databases.
+// destroyNodes kills all nodes and their guard processes, and deletes their data directories and databases.
 func (s *scenario) destroyNodes() error {
 	for _, n := range s.Nodes {
 		n.Kill()

@@ -152,8 +152,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// Only event IDs at transaction boundaries encode a database position. Other IDs leave the mirror's
-	// position unchanged.
+	// Between two transactions, the event ID is a plain bookmark, which encodes the database position. Other
+	// IDs leave the mirror's position unchanged.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
@@ -180,7 +180,7 @@ func (m *Mirror) Apply(c api.Change) error {
 		return m.checkInvariants()
 	case "change":
 		// Record the event's checksum for comparison with other nodes. Skip events that may differ between
-		// nodes: those of the initial snapshot, and those of merged transactions, whose IDs contain "-0.".
+		// nodes: those of a snapshot, and those of merged transactions, whose IDs contain "-0.".
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}

@@ -239,8 +239,8 @@ func (w *world) migrate(d *database, t *table, s step) {
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// Wait until the node's change log has the latest commit. A request for the changes since that commit
-		// gets no response until then.
+		// Wait until the node's change log has the latest commit. To do so, request the changes since that
+		// commit. The node delays the first event while its change log catches up.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {

@@ -187,11 +187,11 @@ func (r *Replica) copyFrames(ctx context.Context, end uint32) error {
 	return err
 }
 
-// restart tries to reset the WAL to its first frame, and reports whether it succeeded. No transactions can be
-// applied meanwhile.
+// restart tries to reset the WAL to its first frame, and reports whether it succeeded. All frames must be
+// checkpointed, and no reader may still need them. No transactions can be applied meanwhile.
 //
 // If the pause argument is true, restart tries harder: it checkpoints the remaining frames and waits briefly
-// for readers to finish.
+// for readers to finish. New readers do not prolong the wait, because they read the latest commit.
 func (r *Replica) restart(ctx context.Context, pause bool) (bool, error) {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -246,10 +246,11 @@ func (r *Replica) pauseTimeout() time.Duration {
 	return min(max(r.c.MaxPause, time.Since(r.mu.stats.KeptSince)/100), 40*r.c.MaxPause)
 }
 
-// copyRemainingLocked waits briefly for readers of old snapshots to finish, and then checkpoints as much of the
-// WAL as it can.
+// copyRemainingLocked waits briefly for readers of old snapshots to finish. It then syncs the transaction log
+// and checkpoints as much of the WAL as it can.
 //
-// The caller must hold r.apply, so that the WAL does not grow meanwhile.
+// The caller must hold r.apply, so that the WAL does not grow meanwhile. The database file therefore cannot get
+// ahead of the synced log.
 func (r *Replica) copyRemainingLocked(ctx context.Context) error {
 	end := r.apply.w.Header().MaxFrame
 	if r.files.Index.Backfill() == end {

@@ -31,13 +31,13 @@ const (
 // Check returns a description of each violation in a test run, or nil if there is none. It checks these rules:
 //
 //   - A commit that a quorum confirmed is in every replica.
-//   - Any other successful commit is in the replicas, or a node has set it aside in quarantine. Commits made
-//     while the test had removed or replaced the database file are exempt.
+//   - Any other successful commit is in the replicas, in quarantine, or in a file that lsnode renamed. Commits
+//     made while the test had removed or replaced the database file are exempt.
 //   - Each quarantined file has the number of lost commits that lsnode reports. A number marked as inexact is a
 //     lower bound.
 //   - No replica contains commits from a database file that the test swapped in.
 //   - Every row in a replica was committed and has the right content.
-//   - No replica contains a commit that an old primary began after another node had taken over.
+//   - No replica contains a local commit that began on one node while another node was accepting writes.
 //   - All replicas of a database are identical, and match the restore from the archive if there is one.
 //   - No two nodes accepted writes to a database at the same time.
 //   - Readers never failed, and never waited much longer than readers of a plain SQLite database.

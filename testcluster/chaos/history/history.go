@@ -45,8 +45,8 @@ type Exception struct {
 	Node  string `json:"node"`
 	From  int64  `json:"from"`
 	Until int64  `json:"until"`
-	// Writes is true if the injected fault can keep a former primary writable. The checker then tolerates
-	// writes on that node.
+	// Writes is true if the injected fault can leave the node writable although it is not primary. The checker
+	// then tolerates writes on that node.
 	Writes bool `json:"writes,omitempty"`
 	// If Reads is true, the checker tolerates a replica that is missing, stalls or goes back to older data
 	// during the fault.
@@ -68,10 +68,10 @@ type Displacement struct {
 }
 
 // Epoch records an event that allows a node's replica to go back to older data. The event is a new epoch or, if
-// Kept is set, a quarantine of lost commits.
+// Kept is set, a quarantine of lost commits. It happened between the times After and By.
 //
-// The two are recorded separately because a quarantine can happen without an epoch change. The two timestamps
-// bracket the event's time.
+// A node can quarantine commits without an epoch change. That happens if it wins an election but is deposed
+// before it opens the database for writes.
 type Epoch struct {
 	Node     string `json:"node"`
 	Database string `json:"database"`

@@ -17,11 +17,11 @@ type Figures struct {
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
 	Lost int `json:"lost"`
-	// Excepted counts the lost commits that the test expects to lose, because an injected fault left a former
-	// primary writable.
+	// Excepted counts the lost commits that were made during an [Exception]. In such a period, an injected
+	// fault left a node writable although it was not primary.
 	Excepted int `json:"excepted"`
-	// The AtLeast field is the number of saved database files whose count of lost commits is only a lower
-	// bound.
+	// The AtLeast field counts the saved database files whose number of lost commits is only a lower bound.
+	// Such a file is in quarantine, or lsnode renamed it to make room for a replica.
 	AtLeast  int `json:"at_least"`
 	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
 	// Failovers holds the duration of each failover: the time from the fault to the first local commit on a
@@ -127,8 +127,8 @@ func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	})
 }
 
-// excepted returns 1 if an injected fault excuses the loss of the commit, and otherwise 0, so that callers can
-// add up the results.
+// excepted returns 1 if the commit was made while an injected fault allowed its node to accept writes without
+// being primary. Otherwise it returns 0, so that callers can add up the results.
 func (h *History) excepted(c Commit) int {
 	for _, x := range h.Exceptions {
 		if x.Writes && x.Node == c.Node && x.From <= c.Note.Done && c.Note.Done <= x.Until {

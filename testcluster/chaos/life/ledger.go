@@ -156,10 +156,10 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 }
 
 // accountForMissing checks that no successful commit has vanished completely. A commit that is missing from the
-// primary must be in quarantine or on a dead node's disk.
+// primary must be in quarantine or on the disk of a node that is down. Such a commit is then no longer required
+// in the replicas.
 //
-// Such commits are then no longer required in the replicas. Commits that finished after the given time are
-// ignored.
+// It ignores commits that finished after the given time, and commits that the test has already classified.
 func (l *life) accountForMissing(ctx context.Context, b *ledger, record *oracle.Record, notes map[oracle.Key]oracle.Note,
 	rows map[oracle.Key]uint32, before int64) error {
 	var missing []oracle.Key

@@ -93,8 +93,8 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// The replica follows two archives and prefers the first in a tie. List the mirror first, because the test
-	// sometimes freezes it to tempt the replica with outdated data.
+	// The replica reads from two archive destinations and prefers the first in a tie. List the mirror first,
+	// because the test sometimes freezes it to tempt the replica with outdated data.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -153,8 +153,8 @@ func (r *replica) await(ctx context.Context, what string, holds func(s api.Statu
 	}
 }
 
-// disturb injects random faults into the archive replica before a test step. Either of its two archives may
-// hang, the second may become outdated, and the replica may be restarted.
+// disturb injects random faults into the archive replica before a test step. Either of its two archive
+// destinations may hang, the second may become outdated, and the replica may be restarted.
 //
 // It has its own random generator, so that it does not affect the test's other random choices.
 func (r *replica) disturb(s Step) error {
@@ -163,8 +163,8 @@ func (r *replica) disturb(s Step) error {
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// Usually bring the mirror up to date just before freezing it. With the main archive hanging, a mirror that
-	// matches the replica could fool the replica into reporting no lag.
+	// Usually bring the mirror up to date just before freezing it. With the main archive destination hanging, a
+	// mirror that matches the replica could fool the replica into reporting no lag.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -202,8 +202,9 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 	return c, nil
 }
 
-// checkArchiveReplica checks a replica that "lsnode restore --follow" feeds from two archives. The replica must
-// catch up whenever one archive is current and reachable. Its status must also report a hanging main archive.
+// checkArchiveReplica checks a replica that "lsnode restore --follow" feeds from two archive destinations. The
+// replica must catch up whenever one destination is current and reachable. If the main destination hangs, the
+// replica's status must report it as failing.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)
@@ -211,8 +212,9 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// The test has made the main archive hang, so wait for the replica to report that. If the other archive
-		// is outdated, keep watching for a full poll cycle, to catch a false claim of being up to date.
+		// The test has made the main archive destination hang, so wait for the replica to report that. If the
+		// other destination is outdated, keep watching for a full poll cycle, to catch a false claim of being
+		// up to date.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)

@@ -54,7 +54,8 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming returns the cluster to its shortest timeouts, and returns the new values.
+// resetTiming returns the cluster to its lowest timing level, which has the shortest timeouts. It returns the
+// new timing.
 //
 // One voter's --timing flag applies to the whole cluster, so resetTiming restarts a follower with "--timing
 // lan", and then again without it.
@@ -123,7 +124,7 @@ func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 }
 
 // checkTiming waits until every node's lease is at least as long as expected. Each node's history must also
-// list the change of timeouts, with a reason.
+// list a change to the expected timing level, with a reason.
 func (l *life) checkTiming(ctx context.Context, want api.Timing) error {
 	for _, n := range l.Nodes {
 		if _, err := awaitTiming(ctx, n, func(t api.Timing) bool { return t.LeaseMS >= want.LeaseMS }); err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/lsnode/lsnode/testcluster"
 )
 
-// viewState is the behavior of a simulated archive: it is up to date, is outdated, or hangs.
+// viewState is the behavior of a simulated archive destination: it is up to date, is outdated, or hangs.
 type viewState string
 
 const (
@@ -23,8 +23,8 @@ const (
 	silent viewState = "silent"
 )
 
-// view is a simulated archive for "lsnode restore --follow" to read. It is a symbolic link. The test points it
-// at the real archive, at an outdated copy, or at a directory in which reads hang.
+// view is a simulated archive destination for "lsnode restore --follow" to read. It is a symbolic link. The
+// test points it at the real archive, at an outdated copy, or at a directory in which reads hang.
 type view struct {
 	link, archive string
 	state         viewState
