@@ -11,7 +11,7 @@ import (
 )
 
 // ErrPromised indicates that a transaction was rejected because it came from an old primary. This node has
-// already joined an election for a newer epoch.
+// already joined an election for a newer epoch, or started to follow a newer primary.
 var ErrPromised = errors.New("a higher epoch was promised")
 
 // Gate stops transactions from an old primary during an election. Once a node has reported its positions to a
@@ -67,8 +67,8 @@ func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 	return epoch < g.epoch
 }
 
-// WithEpoch returns a context that is canceled when this node joins an election for a newer epoch. That keeps a
-// stalled download from the old primary from blocking the election. The caller must call cancel.
+// WithEpoch returns a context that is canceled when [Gate.Promise] is called with a higher epoch, as happens
+// during an election. That keeps a stalled download from blocking Promise. The caller must call cancel.
 func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -81,8 +81,8 @@ func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.
 	return ctx, func() { stop(nil); <-done }
 }
 
-// await blocks until this node joins an election for an epoch newer than the given one. It returns false if ctx
-// is done first.
+// await blocks until [Gate.Promise] has been called with an epoch higher than the given one. It returns false
+// if ctx is done first.
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()

@@ -84,7 +84,7 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
 		// ErrRevoked means that writers were locked out by invalidating the wal-index, which counts as success.
-		// That lockout is not durable, so the watchdog process must keep watching the database.
+		// That lockout is not durable, so the guard process must keep watching the database.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {

@@ -123,7 +123,7 @@ func (d *Database) EndComparison() error {
 // initial content. FreezeInitial also stores the checksum on disk. Repeated calls do not reread a file that is
 // still locked and unchanged.
 //
-// The lock is held until [Database.Thaw], [Database.EndComparison] or [Database.Open] is called.
+// [Database.Thaw], [Database.EndComparison] and [Database.Open] release the lock.
 func (d *Database) FreezeInitial(ctx context.Context) (InitialFile, error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {
@@ -181,7 +181,7 @@ func (d *Database) thawLocked() error {
 }
 
 // ResolveComparison deals with this host's database file after the primary has chosen another host's file to
-// replicate.
+// replicate. It leaves the file alone if this host did not offer it for that choice.
 //
 // A file that matches a current or past state of the database becomes the replica. A file that the primary
 // rejected is renamed, unless it has changed since.
@@ -207,7 +207,7 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 // leaves the file locked.
 //
 // An application may still manage to write before the file becomes read-only. [Database.Settle] later detects
-// such a write and saves it for the operator.
+// such a write and saves it in the quarantine directory.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {

@@ -127,8 +127,9 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 // observeWritten looks for commits that are in the database but missing from the transaction log. It is for a
 // file that used to be writable and is read-only now, typically on a former primary.
 //
-// It counts such commits in the WAL if it can. Otherwise it reads the whole file, and also checks that the file
-// is not an unrelated database.
+// It counts such commits in the WAL if that WAL continues from the last logged commit and a sample of pages is
+// intact. Otherwise it reads the whole file. If neither the WAL nor the content matches the log,
+// observeUnproven looks for weaker evidence that this is the same database.
 func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -154,8 +155,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				// The WAL has no unlogged commits, and a sample of pages shows no damage. Conclude that the
-				// file matches the end of the transaction log.
+				// The WAL has no unlogged application commits, and no damage was found. Conclude that the file
+				// matches the end of the transaction log.
 				s.Content = reconcile.AtLogEnd
 				return err
 			}
@@ -171,7 +172,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 // some other file. The WAL normally proves this, but it may have been deleted while lsnode was stopped.
 //
 // The main question is whether the file ever had all logged commits. It did if lsnode shut down cleanly with
-// the file up to date. It also did if the last logged commit was made in this file since the host booted.
+// the file up to date. It also did if the last logged commit was made in this file since the host booted,
+// because no power loss can have undone that commit.
 //
 // A node that is about to become primary also checks the counters in the database header.
 func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
@@ -207,8 +209,9 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 		// worth keeping, skip truncating it, because it is replaced along with the file.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// The saved position says that the file is behind the transaction log. Do not rely on that if the position
-	// is in doubt, as after a power loss. Replaying from too early a position would show readers old data.
+	// The saved position says that the file is behind the transaction log. Trust that position unless the whole
+	// file must be verified, as after a power loss. The file may then be newer, and replaying from the saved
+	// position would show readers old data.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil

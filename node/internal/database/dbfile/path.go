@@ -81,7 +81,8 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// With only one voter, no failover can discard logged commits, so they need no backup copy.
+	// With only one voter, no failover can discard logged commits. Copy the file into the quarantine directory
+	// only if it has commits that the log lacks.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -153,8 +154,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 // CheckTampering returns an error if another program has replaced or overwritten the replica. The caller must
 // then restore the replica with [Database.Settle].
 //
-// It returns true if another program wrote to the file but a spot check found no damage. The caller should then
-// verify the whole file.
+// If another program has written to a large file, CheckTampering checks only a sample of its pages. It returns
+// true if that sample is intact, and the caller should then verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -222,8 +223,10 @@ func (d *Database) Missing() bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && st.Size() == 0 || apply.IsPlaceholder(d.Path)
 }
 
-// Unadopted reports whether the database file contains rows but has never been replicated on this node. A file
-// that is locked, by an application in exclusive mode or by lsnode itself, is assumed to contain rows.
+// Unadopted reports whether the database file contains rows but has never been replicated on this node.
+//
+// A file is assumed to contain rows if an application has locked it exclusively, or if this node has locked it
+// for comparison with other hosts' files.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()

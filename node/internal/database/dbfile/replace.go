@@ -29,7 +29,8 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 // ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
 //
 // It first makes the file read-only, so that an application cannot keep committing to the renamed file
-// unnoticed. The file becomes writable again if no process has it open.
+// unnoticed. It restores write access afterwards if it can verify that no process has the file open. A file
+// that was already read-only stays so.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err

@@ -37,7 +37,7 @@ type unusable struct {
 	// it. Recovery then deletes the old WAL, which would corrupt the new content.
 	emptied bool
 	// sole is set if this node is the cluster's only voter. No failover can discard its logged commits, so
-	// recovery need not back them up.
+	// recovery need not save them in the quarantine directory.
 	sole bool
 }
 
@@ -67,7 +67,7 @@ func (d *Database) needsLockout() bool {
 }
 
 // recoverUnusable locks clients out of a database whose WAL or wal-index is unusable, and then closes it.
-// Before closing, it tries to save unreplicated commits for the operator.
+// Before closing, it tries to save unreplicated commits in the quarantine directory.
 //
 // It can be retried after an error.
 func (d *Database) recoverUnusable(ctx context.Context) error {
@@ -160,11 +160,12 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. A replica
-// is made read-only first, and a file that is not a database is renamed.
+// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. It first
+// makes the file read-only if this node has recorded it as its own database file. A file that is not a database
+// is renamed.
 //
-// This node must not have the database open. The caller must already have recorded a replica as possibly
-// modified, so that the node does not trust its content later.
+// This node must not have the database open. If the file is the node's own, the caller must already have
+// recorded it as possibly modified, so that the node does not trust its content later.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()

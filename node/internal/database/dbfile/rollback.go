@@ -104,10 +104,10 @@ func (d *Database) writeDifference(ctx context.Context, w *sqlitefile.Writer, to
 	return nil
 }
 
-// borrowCapture returns the component that reads commits from the WAL, or nil if it is not running.
+// borrowCapture returns the running capture, which reads commits from the WAL, or nil if there is none.
 //
 // Closing the database waits until the caller calls release. To keep that wait short, the returned context is
-// canceled when the component stops.
+// canceled when the capture stops.
 func (d *Database) borrowCapture(ctx context.Context) (c *capture.Capture, bounded context.Context, release func()) {
 	d.content.Lock()
 	defer d.content.Unlock()
