@@ -95,8 +95,8 @@ func TestAnswerSaysWhatIsOnDisk(t *testing.T) {
 	}
 }
 
-// Heartbeats tell a follower up to which TXID each database is durable on a quorum. They omit a database whose
-// TXID has not changed since the follower's last response.
+// Heartbeats tell a follower up to which TXID each database is durable on a quorum. They normally omit a
+// database whose TXID has not changed since the follower's last response.
 func TestChangedSynced(t *testing.T) {
 	tracker := newFollowerTracker()
 	all := map[string]walstream.TXID{"a": 1, "b": 2}

@@ -15,11 +15,12 @@ import (
 // database.
 const pollInterval = 20 * time.Millisecond
 
-// Choose makes the given node's files the initial content of all new databases that are still undecided. The
-// operator names the node by name or ID. Choose waits until the node has become primary and replicates those
-// files.
+// Choose selects the given node's files as the initial content of the new databases that are still undecided.
+// The operator names the node by name or ID. Choose waits until those databases are decided, which can make
+// that node primary.
 //
-// It does nothing if the node is unknown, is down or cannot become primary.
+// It does nothing and returns nil if no database is undecided, or if the node is unknown, is down or cannot
+// become primary.
 func (f *Files) Choose(ctx context.Context, node string) error {
 	s := f.Cluster.State()
 	m, ok := s.Find(node)

@@ -39,7 +39,7 @@ type verdict struct {
 }
 
 // decide selects the host whose file becomes the initial content of a new database. A non-nil second argument
-// makes it wait for absent hosts, unless the operator has chosen one.
+// postpones the decision while any host is absent, unless the operator has chosen which host to use.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {

@@ -45,7 +45,8 @@ func TestDecide(t *testing.T) {
 		{files: "--", recorded: bootstrap, wait: "2 of 3 hosts have joined"},
 		{files: "aa?", recorded: bootstrap, wait: "node n3: it does not respond"},
 		{files: "a-?", recorded: several, wait: "node n3: it does not respond"},
-		// With only one known file, the primary does not wait for an unreachable host to report.
+		// Only one host is known to have a file, and no earlier comparison is unfinished. The primary therefore
+		// does not wait for the unreachable third host.
 		{files: "a-?"},
 		{files: "a-b", wait: "n3 has 12288 bytes, modified 2026-03-03 12:00:00 UTC (lsnode switchover --to n3); " +
 			"n1 has 4096 bytes, modified 2026-03-01 12:00:00 UTC (lsnode switchover --to n1)"},

@@ -269,15 +269,16 @@ const (
 	// lateAfter is how long a sync waits for the voters that it asked first before it also asks the others. It
 	// exceeds the usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
-	// catchUpWindow is how long the primary asks all voters to acknowledge commits after it finds that a node
-	// is lagging. Normally it asks just enough voters for a quorum.
+	// catchUpWindow is how long the primary asks all voters except witnesses to acknowledge commits after it
+	// finds that a node is lagging. Normally it asks just enough voters for a quorum.
 	catchUpWindow = time.Second
 )
 
 // chosenLocked returns the voters to ask for acknowledgements. Normally it picks just enough other hosts for a
-// quorum, preferring fast ones.
+// quorum, preferring those that have not been slow recently.
 //
-// It falls back to all voters that store data if one has recently been slow, or if there is no other host.
+// For a short time after a voter was found slow or behind, it returns all voters that store data. It does the
+// same if there is no other host to pick. These voters can include the archive.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -390,8 +391,8 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 // share the delay, so one failing database must not make it long.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits how many future commits a voter acknowledges in response to one request. The limit
-// bounds the wasted work once nobody is waiting for acknowledgements.
+// maxStreamedAcks limits how many extra acknowledgements a voter sends for later commits in response to one
+// request. The limit bounds the wasted work once nobody is waiting for acknowledgements.
 const maxStreamedAcks = 64
 
 // requestTimeout limits how long a voter may take to acknowledge commits before the request is replaced with a
@@ -434,7 +435,8 @@ type Majority struct {
 }
 
 // Majority returns, for each database, the highest TXID known to be durable on a quorum. The result is cached,
-// because there may be thousands of databases.
+// because there may be thousands of databases. If two calls return the same pointer, nothing has changed in
+// between.
 func (b *Barrier) Majority() *Majority {
 	voters, ok := b.voters()
 	if !ok || len(voters) == 0 {

@@ -250,8 +250,8 @@ func TestBarrierExpects(t *testing.T) {
 
 // The primary lets a voter acknowledge several commits in response to one request, which saves round trips.
 //
-// While commits keep coming, each request allows twice as many extra acknowledgements as the last. When commits
-// stop, so do the requests.
+// In this test commits keep coming, so successive requests allow 2, 4 and 8 extra acknowledgements. When
+// commits stop, so do the requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position

@@ -3,12 +3,13 @@
 // are client requests to make earlier commits durable. Every node that stores databases runs a [Responder] to
 // answer other nodes.
 //
-// Nodes use a single [Request] type to ask each other where their transaction logs end. It has four uses:
+// Nodes use a single [Request] type to ask each other where their transaction logs end:
 //
-//   - Heartbeat: every 200 ms, the primary checks whether its followers keep up.
-//   - Sync: the primary waits until a voter has a commit on disk.
-//   - Switchover: the sender waits until the next primary has all commits on disk.
-//   - Inventory: the sender learns which logs and files a node has, before it restores or adds a database.
+//	purpose                   fields that are set  what the sender learns
+//	heartbeat, every 200 ms   Epoch, Heartbeat     whether a follower keeps up with the primary
+//	sync                      Epoch, Await, More   that a voter has a commit on disk
+//	switchover                Await                that the next primary has all commits on disk
+//	recovery, registration    Survey               which logs and database files a node has
 //
 // During an election, a node promises the candidate to stop acknowledging commits from earlier epochs. A
 // Responder checks for such a promise last, after waiting for the requested positions and flushing its log. An

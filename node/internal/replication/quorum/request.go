@@ -38,8 +38,8 @@ type Request struct {
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
-	// Synced tells the follower up to which TXID each database is durable on a quorum. It omits databases whose
-	// TXID has not changed since the follower's last response.
+	// Synced tells the follower up to which TXID each database is durable on a quorum. It normally omits
+	// databases whose TXID has not changed since the follower's last response.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
 	// Silent is set if the external NATS server is failing to deliver the live stream of commits. The follower
 	// should then pull missing transactions immediately.

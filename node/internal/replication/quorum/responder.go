@@ -108,8 +108,9 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 // acknowledge builds a response that reports which commits this node has on disk. The caller has already synced
 // the log.
 //
-// During an election, a node promises to stop acknowledging commits to the old primary. This method enforces
-// that promise, and blocks new promises while it reads the log positions.
+// During an election, a node promises to stop acknowledging commits to the old primary. [dbfile.Gate] is the
+// lock that enforces this promise. If the request names an epoch, acknowledge holds that lock while it reads
+// the log positions, so that no new promise can complete in between.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -121,8 +121,8 @@ func (r *Roles) MemberRole(id, primary string) api.Role {
 	return api.RoleFollower
 }
 
-// Opened reports whether this node is primary and has finished making its databases writable. Files that lsnode
-// refuses to replicate do not count.
+// Opened reports whether this node is primary and has finished making its databases writable. It ignores
+// databases that are not expected to become writable, such as a file that lsnode refuses to replicate.
 //
 // Once true, the result stays true for the term, even if a database is added.
 func (r *Roles) Opened() bool {

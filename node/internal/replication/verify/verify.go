@@ -36,8 +36,8 @@ type Verifier struct {
 	checks map[checkKey]*deepCheck
 }
 
-// checkKey identifies a scan of a database for damaged pages. Each verification has a unique run ID, so
-// concurrent verifications get separate scans.
+// checkKey identifies a deep check, which reads every page of a database to find damage. Each verification has
+// a unique run ID, so concurrent verifications get separate checks.
 type checkKey struct{ database, run string }
 
 // New returns a Verifier for this node.
@@ -62,7 +62,8 @@ const (
 	requestTimeout = 5 * time.Second
 	// deepCheckTimeout limits the duration of a check that reads every page of a database from disk.
 	deepCheckTimeout = time.Hour
-	// resultRetention is how long the result of a finished scan for damaged pages stays available for polling.
+	// resultRetention is how long the result of a deep check for damaged pages stays available to the caller
+	// that polls for it.
 	resultRetention = time.Minute
 )
 
@@ -105,7 +106,7 @@ type deepCheck struct {
 	response verifyResponse // valid once done is closed
 }
 
-// Verify checks that each node's copy of a database matches the primary's, by comparing positions and
+// Verify checks that each node's replica of a database matches the primary's file, by comparing positions and
 // checksums. If deep is true, each node also reads all pages from disk and tries to repair any damage. It
 // implements [api.Backend].
 func (v *Verifier) Verify(ctx context.Context, name string, deep bool) (api.Verified, error) {
