@@ -90,7 +90,7 @@ func (r *register) update(ctx context.Context,
 		if !r.cacheValid {
 			if err := r.read(ctx); errors.Is(err, ErrLost) || errors.Is(err, ErrRecord) || errors.Is(err, ErrVersion) ||
 				ctx.Err() != nil {
-				return nil, 0, 0, errors.Join(err, failed)
+				return nil, 0, 0, errors.Join(cmp.Or(err, ctx.Err()), failed)
 			} else if err != nil {
 				failed = err
 				sleep(ctx, retryDelay)

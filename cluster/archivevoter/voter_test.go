@@ -430,3 +430,25 @@ func TestSaved(t *testing.T) {
 		}
 	}
 }
+
+// cancelingStore cancels a context after each read.
+type cancelingStore struct {
+	Store
+	cancel context.CancelFunc
+}
+
+func (s cancelingStore) Read(ctx context.Context, key string) ([]byte, string, error) {
+	defer s.cancel()
+	return s.Store.Read(ctx, key)
+}
+
+// A request fails with the context's error if the context is canceled just as the store responds.
+func TestCanceledAfterRead(t *testing.T) {
+	p := newPair(t, store.NewMemory(nil))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p.store = cancelingStore{p.store, cancel}
+	if _, err := p.voter("b").Read(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want %v", err, context.Canceled)
+	}
+}
