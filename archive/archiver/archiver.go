@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// laneConcurrency limits how many jobs of each kind (uploads, maintenance, test restores) run concurrently,
-// across all databases.
+// laneConcurrency limits how many jobs run concurrently in each lane, across all databases. The lanes are
+// uploads, maintenance and test restores.
 var laneConcurrency = [lanes]int{laneUpload: 4, laneMaintenance: 2, laneTest: 1}
 
 // Archiver archives a node's databases for as long as the node is primary, that is, for one Raft term. It
@@ -76,8 +76,8 @@ type Database struct {
 	// Only one maintenance job runs at a time for a database. It has exclusive use of this field and the four
 	// below, so they need no lock.
 	heal bool
-	// Sizes, by key, of the objects that passed the last periodic restorability check. It is cleared if such a
-	// check or a test restore finds damage.
+	// Sizes, by key, of the objects that passed the last periodic restorability check. The map is cleared if
+	// such a check or a test restore finds damage that requires a new snapshot.
 	proven map[string]int64
 	// outline remembers which objects were needed for a restore when the archive was last checked. The next
 	// check can then skip older objects when it lists the store. If outline is nil, the next check lists
@@ -90,8 +90,8 @@ type Database struct {
 	folder folder
 }
 
-// task schedules one kind of work (uploads, maintenance or test restores) for one database. It runs one job at
-// a time.
+// task schedules one database's jobs in one lane: uploads, maintenance or test restores. It runs one job at a
+// time.
 type task struct {
 	d       *Database
 	lane    lane

@@ -103,7 +103,7 @@ type planner struct {
 	wantedTXID walstream.TXID // the requested snapshot must include this transaction
 
 	failures [lanes]int
-	// lastFailed is the job that failed most recently, for each group of jobs (uploads, maintenance).
+	// lastFailed is the job that failed most recently in each lane, such as uploads or maintenance.
 	lastFailed [lanes]job
 	retry      [lanes]time.Time
 }
@@ -128,8 +128,8 @@ func newPlanner(p Policy, lastReport Report, now time.Time) *planner {
 	return s
 }
 
-// next returns the job that is due in the given group of jobs (uploads, maintenance or test restores). If none
-// is due, it returns jobNone and the time at which to ask again. That time is zero if nothing is scheduled.
+// next returns the job that is due in the given lane: uploads, maintenance or test restores. If none is due, it
+// returns jobNone and the time at which to ask again. That time is zero if nothing is scheduled.
 func (s *planner) next(l lane, now time.Time) (job, time.Time) {
 	if now.Before(s.retry[l]) {
 		return jobNone, s.retry[l]
@@ -154,8 +154,8 @@ type candidate struct {
 	at  time.Time
 }
 
-// candidates returns the jobs of one group (uploads, maintenance or test restores) with their due times, in
-// priority order.
+// candidates returns one lane's jobs with their due times, in priority order. The lanes are uploads,
+// maintenance and test restores.
 func (s *planner) candidates(l lane) []candidate {
 	switch l {
 	case laneUpload:

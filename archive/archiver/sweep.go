@@ -18,9 +18,9 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// limit is the highest TXID that a restore may read from this epoch's folder. A restore starts at the
-	// newest folder and follows each folder's link to the earlier one that it continues. The limit is 0 if
-	// those links never lead to this folder.
+	// limit is the highest TXID in this epoch's folder that belongs to the current timeline. That timeline
+	// consists of the newest folder and the chain of earlier folders that it continues. The limit is 0 for a
+	// folder outside that chain.
 	limit walstream.TXID
 }
 

@@ -15,11 +15,12 @@ type relation int
 
 const (
 	same relation = iota // the archive destination's newest state equals the replica's state
-	// ahead means that the archive destination has a later state of the replica's history, or that no replica
-	// exists yet.
+	// ahead means that the archive destination is newer than the replica, or that no replica exists yet. A
+	// newer destination may lack commits that the replica has, if a failover discarded them.
 	ahead
 	// behind means that the archive destination is older than the replica, although both come from the same
-	// cluster. A destination that ends in commits lost in a failover counts as older.
+	// cluster. A destination also counts as older if the replica has followed a failover that discarded the
+	// destination's last commit.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
