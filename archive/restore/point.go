@@ -29,9 +29,9 @@ type Point struct {
 	spare *Point
 }
 
-// The Use method runs a download callback on this restore point. If the archive is damaged or unreadable, it
-// reports why to onFallback. It then retries with the newest restore point in the remaining archive
-// destinations.
+// The Use method runs a download callback on this restore point. If the archive is damaged or unreadable, Use
+// retries with the newest restore point in the remaining archive destinations. It reports the reason for each
+// switch to onFallback. If no other destination has a restore point, Use returns the error.
 //
 // A stalled download also causes such a retry, if another destination is known to have a restore point. The
 // stalled destination may be tried again later.

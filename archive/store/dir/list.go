@@ -29,8 +29,8 @@ func (s *Store) List(ctx context.Context, prefix, after string, delimited bool) 
 	})
 }
 
-// readDir returns the entries of dir, except metadata files and entries that sort before the from argument; see
-// [files.Wanted]. It treats a missing directory as empty.
+// readDir returns the entries of dir that a listing may need. The from argument is the name at which the
+// listing starts; see [files.Wanted]. A missing directory is treated as empty.
 func (s *Store) readDir(root *os.Root, dir, from string) (_ []fs.DirEntry, err error) {
 	f, err := root.Open(dir)
 	if err != nil {
@@ -66,8 +66,8 @@ func classifyUnlessAbsent(err error) error {
 	return classify(err)
 }
 
-// scan reads the directory f. It returns the names in f, except metadata files and names that sort before the
-// from argument; see [files.Wanted]. The total counts all entries, including the omitted ones.
+// scan reads the directory f and returns the names that a listing may need. The from argument is the name at
+// which the listing starts; see [files.Wanted]. The total counts all entries, including the omitted ones.
 func scan(f *os.File, from string) (names []string, total int, err error) {
 	for {
 		batch, err := f.Readdirnames(1024)
