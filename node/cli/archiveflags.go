@@ -144,7 +144,7 @@ var errEmptyArchive = errors.New("the location is readable but has no backups; t
 const nameHintTimeout = 5 * time.Second
 
 // withDatabaseNames extends err, a "database not found" error, with a list of the databases in the given
-// archive stores. It returns err unchanged if it cannot list any database, or if the list includes the
+// archive destinations. It returns err unchanged if it cannot list any database, or if the list includes the
 // requested name.
 func (a *app) withDatabaseNames(err error, name string, places []restore.Place) error {
 	ctx, cancel := context.WithTimeout(a.ctx, nameHintTimeout)
@@ -173,7 +173,7 @@ func (a *app) withSiblingNames(err error, url string, options open.Options) erro
 		Open: func(ctx context.Context) (store.Store, error) { return above.Open(ctx, options) }}})
 }
 
-// noteWaiting tells the operator that the archive store at url is slow to respond.
+// noteWaiting tells the operator that the archive destination at url is slow to respond.
 func (a *app) noteWaiting(url string) { a.messagef("waiting for archive destination %s\n", url) }
 
 // resolveWithNotice determines whether url refers to an archived database, a Litestream replica or an entire

@@ -96,8 +96,8 @@ func TestPagesRun(t *testing.T) {
 			t.Errorf("%s.db holds %q, %v", file, got, err)
 		}
 	}
-	// The manual's commands ran "lsnode release" on more.db. That command turns a read-only replica into an
-	// ordinary database, so a write must succeed.
+	// The manual's commands ran "lsnode release" on more.db. That command makes a read-only database writable
+	// again, so a write must succeed.
 	if got, err := sqlite(t, h.mapPaths("/srv/app/more.db"), "INSERT INTO t VALUES(1)"); err != nil {
 		t.Errorf("write to more.db: %s, %v", got, err)
 	}

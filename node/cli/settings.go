@@ -17,7 +17,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/systemd"
 )
 
-// maxConfigFile is the size in bytes of the largest file that readConfigFile accepts.
+// maxConfigFile is the maximum size in bytes of a configuration file or a file of environment variables.
 const maxConfigFile = 1 << 20
 
 // settings is a [kong.Resolver] that supplies the flags missing from the command line, first from the
