@@ -124,8 +124,8 @@ func (r *bootstrapRestore) hasOnlyManifest(ctx context.Context, name string, epo
 }
 
 // planDatabase finds the restore point of one database, checks that its path is available, and adds it to
-// r.planned. If the archive has no restorable content for the database, planDatabase logs a warning and skips
-// it.
+// r.planned. If the archive has nothing of the database except perhaps a manifest, planDatabase logs a warning
+// and skips it.
 func (r *bootstrapRestore) planDatabase(ctx context.Context, name string) error {
 	newest, err := r.newestEpoch(ctx, name)
 	if err != nil {

@@ -18,8 +18,8 @@ func (a *Archives) members() (all []owner.Member) {
 	return all
 }
 
-// MaintainOwnerRecords keeps the list of cluster members up to date in each destination's cluster.json, until
-// ctx is done.
+// MaintainOwnerRecords keeps the list of cluster members up to date in each destination's owner record, the
+// file cluster.json. It runs until ctx is done.
 func (a *Archives) MaintainOwnerRecords(ctx context.Context) error {
 	var all errgroup.Group
 	for _, s := range a.destinations {

@@ -50,12 +50,14 @@ type Config struct {
 // Size limits for the log records that a two-host cluster stores in the archive to reach a quorum.
 const (
 	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
-	// chunks can be embedded in the object that holds the archive voter's state, which saves an upload.
+	// chunks can be embedded in the archive voter's record, the object that holds its state. That saves an
+	// upload.
 	maxInline = 32 << 10
 	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the bytes of log records that are embedded in the object that holds the archive
-	// voter's state. The limit covers all databases. Beyond it, all but tiny chunks are uploaded separately.
+	// maxTotalInline limits the bytes of log records that are embedded in the archive voter's record, the
+	// object that holds its state. The limit covers all databases. Beyond it, all but tiny chunks are uploaded
+	// separately.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20

@@ -39,7 +39,7 @@ type segment struct {
 // addTail converts the commits after the given position into local archive segments. A zero position means that
 // the archive lacks the database, so the first segment is a snapshot.
 //
-// Each batch of commits that the primary stored gets its own segment, so the end of every batch is a restore
+// The primary stores commits in batches. The end of each batch also ends a segment, which makes it a restore
 // point.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)

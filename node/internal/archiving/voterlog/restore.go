@@ -56,8 +56,8 @@ func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, e
 //
 // If it finds no usable commits, Open returns the store unchanged.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// Read the unarchived commits first and the archive's end second. In the other order, a commit could be
-	// archived and dropped from the unarchived list between the two reads, and neither read would see it.
+	// Read the archive voter's commits first and the archive's end second. In the other order, a commit could
+	// be archived and dropped from the voter between the two reads, and neither read would see it.
 	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err

@@ -114,8 +114,7 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A database that was never archived can be restored using only the data in the object store that acts as third
-// voter.
+// A database that was never archived can be restored using only the commits that the archive voter holds.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {
