@@ -118,8 +118,8 @@ func (n *levelNode) credit(epoch uint64, voter int, sent time.Duration, asked le
 
 // publish makes the databases writable once this node holds the lease, and records when writes will stop.
 //
-// That time is slightly after the lease deadline, because the real guard process needs a moment to stop
-// writers.
+// That time is slightly after the lease deadline. The difference models the grace period for which the real
+// guard process may wait before it fences the databases.
 func (n *levelNode) publish() {
 	if !n.holder.Valid(n.clock()) || !n.open && n.voter.Promised() > n.epoch {
 		return

@@ -52,7 +52,7 @@ type levelRules struct {
 	// long leases. If it restarts again, it does not wait long enough for those leases to expire.
 	lowerStarting bool
 	// guardMargin injects a bug: the guard process, which stops writers after a lease expires, can act too
-	// late. Its grace period scales with the node's latest lease setting, although the expiring lease may have
+	// late. Its grace period scales with the node's current timing level, although the expiring lease may have
 	// been shorter.
 	guardMargin bool
 	// archiveFollows injects a bug into two-host clusters, where the primary renews its lease by writing to the

@@ -58,8 +58,8 @@ type node struct {
 	// writableUntil is the time, on the node's clock, until which the database stays writable after this node
 	// stops acting as primary.
 	//
-	// After a crash, it is at most the lease's expiry time. When a sole voter steps down, it is infinite,
-	// because no other node can take over.
+	// When a primary crashes, it is set to the lease's expiry time. When a sole voter steps down, it is
+	// infinite, because no other node can take over.
 	writableUntil time.Duration
 }
 

@@ -157,7 +157,7 @@ func (s *split) elect(x *side) {
 				floor = r.state.Epoch
 			}
 		// The hosts that "lsnode recover" removed run an older version here, which does not detect the removal
-		// by itself. Their election makes no progress until the new cluster tells them to rejoin.
+		// by itself. Their election makes no progress while the recovered host is reachable.
 		case x.released && reachable && !s.mistake:
 			return
 		case !x.released && reachable && s.droppedBy(x, r.state.LastRecovery()):

@@ -76,9 +76,11 @@ func (n *node) refuse() {
 	}
 }
 
-// checkDuplicates keeps a starting node from voting while another process runs with the same node ID. It asks
-// the other nodes whether they can reach such a process. If one of them can, the starting node stops
+// checkDuplicates delays a starting node's voting while it looks for another process with the same node ID. It
+// asks the other nodes whether they can reach such a process. If one of them can, the starting node stops
 // permanently. The model assumes that reachable nodes respond in time.
+//
+// If some nodes do not respond, the starting node begins to vote after one lease duration.
 func (n *node) checkDuplicates() {
 	n.participates = n.w.twins == nil || n.w.rules.participateEarly
 	if n.participates {

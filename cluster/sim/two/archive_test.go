@@ -156,9 +156,9 @@ func (h *host) write(now time.Duration, seen func(archivevoter.Verdict, bool, ar
 	})
 }
 
-// writeUnconditionally saves transactions in the object store without checking the stored Raft term or the
-// object's version. It is deliberately unsafe: a test enables it with rules.bareData to show that those checks
-// are necessary.
+// writeUnconditionally saves transactions in the archive voter's record without checking the record's Raft term
+// or version. It is deliberately unsafe: a test enables it with rules.bareData to show that those checks are
+// necessary.
 func (h *host) writeUnconditionally(data []txn, attempt int) {
 	h.request(func() outcome {
 		if ahead(data, h.w.contentsOf(h.w.store.record)) {

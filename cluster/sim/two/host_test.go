@@ -92,8 +92,8 @@ type host struct {
 	peerMatch    int // Raft entries replicated to the other host in this term
 	archiveMatch int
 	best         []txn
-	// mayHoldClaim is true while the archive voter's record in the object store may still name this host as the
-	// lease holder.
+	// mayHoldClaim is set when this host tries to write its lease to the archive voter's record in the object
+	// store. It is cleared when the host releases that lease or restarts.
 	mayHoldClaim bool
 	// archiveSent is when this host, as Raft leader, last sent its log to the object store.
 	archiveSent time.Duration
@@ -153,9 +153,9 @@ func (h *host) start() {
 	h.after(h.w.between(1*ms, 50*ms), h.tick)
 }
 
-// crash kills the simulated lsnode process. If wholeHost is set, unsynced data is lost too. Otherwise a
-// surviving watchdog process makes the databases read-only after a short delay. If this host was primary, the
-// watchdog then notifies the other host.
+// crash kills the simulated lsnode process. If wholeHost is set, unsynced data is lost too. Otherwise the guard
+// process survives and makes the databases read-only after a short delay. If this host was primary, the guard
+// then notifies the other host.
 func (h *host) crash(wholeHost bool) {
 	h.w.tracef("host %d crashes, whole=%v", h.id, wholeHost)
 	epoch, wasPrimary := h.epoch, h.phase == leading
