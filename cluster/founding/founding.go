@@ -47,8 +47,8 @@ type vote struct {
 type MeetAnswer struct {
 	ID      string `json:"id"`
 	Cluster string `json:"cluster"` // cluster ID; empty if the node is not a member yet
-	// Expect is the number of nodes with which the responding node expects to bootstrap the cluster, or 0 if it
-	// was not started with such a number.
+	// Expect is the number of nodes with which the responding node expects to bootstrap the cluster. It is 0 if
+	// that node has not called [Founding.Begin].
 	Expect int `json:"expect"`
 }
 

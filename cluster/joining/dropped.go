@@ -30,7 +30,8 @@ import (
 // dropped nodes, so that the two clusters merge later (see [Joining.TellDropped]).
 
 const (
-	// peerTimeout limits the requests in which nodes exchange what they know about a run of "lsnode recover".
+	// peerTimeout limits the requests to other nodes while this node checks whether "lsnode recover" has
+	// rebuilt the cluster without it.
 	peerTimeout = time.Second
 	// archiveTimeout limits the request that checks the archive for a record of "lsnode recover".
 	archiveTimeout = 3 * time.Second

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The cluster switches to a longer lease (a higher [Level]) after slowRenewals slow lease renewals within
-// slowWindow.
+// With automatic timing, the cluster switches to a longer lease after slowRenewals slow lease renewals within
+// slowWindow. The longest lease is that of [LevelWAN].
 const (
 	slowRenewals = 3
 	slowWindow   = time.Minute

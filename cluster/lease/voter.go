@@ -110,8 +110,8 @@ func (v *Voter) Renew(now time.Duration, epoch uint64, lease time.Duration) bool
 	return true
 }
 
-// BecomePrimary records that this node is primary in an epoch. The voter then supports no candidate until it is
-// told that the term has ended, through [Voter.Deposed] or [Voter.Fenced].
+// BecomePrimary records that this node is primary in an epoch. The voter then supports no candidate until
+// [Voter.Deposed] is called, or [Voter.Fenced] is called for this epoch or a higher one.
 func (v *Voter) BecomePrimary(epoch uint64) { v.primaryEpoch = epoch }
 
 // Call Deposed when this node stops being primary but its databases may still be writable. The voter then makes
