@@ -235,7 +235,7 @@ func (c *Collector) setBase(h Header) error {
 }
 
 // merge calls emit with the newest version of each page, in ascending page order. It is a k-way merge of the
-// base snapshot (if any), the sorted page sequences in the temporary file, and the pages in memory.
+// optional base snapshot, the sorted runs of pages in the temporary file, and the pages in memory.
 func (c *Collector) merge(ctx context.Context, base *Reader, emit func(no uint32, data []byte) error) error {
 	var all cursors
 	add := func(limit uint32, next func(dst []byte) (uint32, error)) error {

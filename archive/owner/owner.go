@@ -20,8 +20,8 @@ import (
 var (
 	// ErrNone means that the archive has no owner.
 	ErrNone = errors.New("the archive does not belong to a cluster yet")
-	// ErrForeign means that the archive belongs to another cluster, or was claimed with a different token than
-	// the caller's. It is wrapped in a [*ForeignError].
+	// ErrForeign means that the archive belongs to another cluster, or that the caller's token does not match
+	// the ownership proof in cluster.json. It is wrapped in a [*ForeignError].
 	ErrForeign = errors.New("the archive belongs to another cluster")
 )
 
@@ -113,7 +113,7 @@ func proofOf(cluster string, key []byte) []byte {
 	return h.Sum(nil)
 }
 
-// ProvedBy reports whether the archive was claimed with one of the given keys. It computes the HMAC of the
+// ProvedBy reports whether any of the given keys proves ownership of the archive. It computes the HMAC of the
 // cluster ID under each key and looks for a match in cluster.json.
 func (o Owner) ProvedBy(keys ...[]byte) bool {
 	return o.Cluster != "" && slices.ContainsFunc(keys, func(key []byte) bool {
