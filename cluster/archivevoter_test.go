@@ -90,8 +90,8 @@ func (s *partitionedStore) Replace(ctx context.Context, key, version string, con
 	return version, err
 }
 
-// hold stores this node's commits in the archive, which acts as the third voter. It reports whether the archive
-// then has the commit at pos.
+// hold writes this node's commits to the record of the archive voter, which casts the third vote. It reports
+// whether the record then has the commit at pos.
 func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool {
 	urgent, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -102,8 +102,8 @@ func (m *memData) hold(ctx context.Context, db string, pos state.Position) bool 
 	return err == nil && held[db].End().Compare(pos) >= 0
 }
 
-// fetchHeld replaces this node's log of db with the copy stored in the archive, which acts as the third voter.
-// A node calls it while becoming primary.
+// fetchHeld replaces this node's log of db with the copy in the record of the archive voter, which casts the
+// third vote. A node calls it while becoming primary.
 func (m *memData) fetchHeld(db string) error {
 	var log []state.Position
 	if err := json.Unmarshal(m.c.Held()[db].Parts[0].Data, &log); err != nil {
@@ -168,9 +168,9 @@ func TestArchiveVotes(t *testing.T) {
 func removed(err error) bool { return err == nil || errors.Is(err, cluster.ErrUnknownNode) }
 
 // TestArchiveMakesRoom checks that the archive casts the third vote only while the cluster has two hosts. The
-// archive gives up its vote when a third host joins, and votes again when that host is removed. If the object
-// that holds the archive's voting state is deleted, a new one is created. Removing the second host leaves a
-// sole voter.
+// archive gives up its vote when a third host joins, and votes again when that host is removed. If the archive
+// voter's record is deleted from the store, a new record is created. Removing the second host leaves a sole
+// voter.
 func TestArchiveMakesRoom(t *testing.T) {
 	t.Parallel()
 	w, st := startTwoWithArchive(t)

@@ -24,10 +24,10 @@ type Data interface {
 	Positions(ctx context.Context, epoch uint64, line state.Line) (map[string]state.Position, error)
 
 	// Advance brings each database to its target position before this node becomes primary. It fetches missing
-	// commits from other nodes, and quarantines local commits that the cluster has discarded.
+	// commits from other nodes, and quarantines local commits that the cluster has discarded. It does not make
+	// the database files writable.
 	//
-	// On success, it returns the positions reached. The transaction log and the database files are then
-	// durable, and the files are still read-only.
+	// On success, it returns the positions reached, and the transaction log is durable.
 	Advance(ctx context.Context, epoch uint64, line state.Line,
 		targets map[string]promote.Target) (map[string]state.Position, error)
 
@@ -97,7 +97,8 @@ type PrimaryTerm struct {
 	// disk fails or hangs. It returns false and does nothing if no other voter can take over. Abandon may be
 	// nil.
 	//
-	// The guard process then has to stop the writes, and the other nodes wait for the lease to expire.
+	// If [Data.RunPrimary] then cannot make the databases read-only, the guard process has to stop the writes,
+	// and the other nodes wait for the lease to expire.
 	Abandon func(context.Context) bool
 	// Silent reports whether a node has been unresponsive for so long that callers should not wait for it.
 	Silent func(node string) bool
@@ -129,7 +130,7 @@ type Lease = promise.Lease
 
 // SourceError is the error from [Data.Advance] when another node refuses to send commits that this node lacks.
 //
-// A node opens its databases only as primary or while it follows one, so it may be unable to send commits
+// A node with no primary to follow may not have opened its databases, so it may be unable to send commits
 // during an election. The cluster therefore responds to this error by trying to make the node with the commits
 // primary.
 type SourceError struct {

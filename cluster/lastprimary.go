@@ -53,10 +53,11 @@ func (c *Cluster) setAwaited(a *lastPrimaryWait) {
 
 // awaitLastPrimary gives the previous primary more time to report its database positions, and returns the
 // responses with any new ones added. After a power failure, for example, that node may have the newest commits
-// but boot more slowly. There is no wait if this process saw it act as primary, or if it is no longer a voter.
+// but boot more slowly. There is no wait if this process saw that node act as primary, or if that node is no
+// longer a voter.
 //
 // The previous primary needed a quorum to write, and any two quorums overlap. So if a quorum of nodes with
-// databases has responded, one of them was in contact with that primary for as long as it wrote. The wait then
+// databases has responded, one of them was in contact with that primary when its writes stopped. The wait then
 // ends at most [member.StartTogether] after Open.
 //
 // If the quorum needs a witness, which stores no databases, any number of commits could be missing. The wait

@@ -21,8 +21,8 @@ func stopSilently(t *testing.T, n *node) {
 }
 
 // TestSpokesman checks that a failover starts immediately when the voters are told that the dead primary can no
-// longer write. The notice comes from a Spokesman, the RPC client of the primary's watchdog process. The lease
-// and the Raft timeout are both far longer than the test, so neither can cause the failover.
+// longer write. The notice comes from a Spokesman, the RPC client of the primary's guard process. The lease and
+// the Raft timeout are both far longer than the test, so neither can cause the failover.
 func TestSpokesman(t *testing.T) {
 	t.Parallel()
 	w := newTestCluster(t)
@@ -67,7 +67,7 @@ func TestSpokesman(t *testing.T) {
 	}
 }
 
-// A Spokesman is the RPC client with which a node's watchdog process tells the voters that the node has stopped
+// A Spokesman is the RPC client with which a node's guard process tells the voters that the node has stopped
 // writing. It must fail with the wrong cluster token. It must also fail if a different node than expected
 // answers at a voter's address.
 func TestSpokesmanIsNotBelieved(t *testing.T) {

@@ -53,9 +53,9 @@ func (c *Controller) RegisterHandlers() {
 	member.AnswerAtLeader(c.member, methodStalled, c.raiseAfter)
 }
 
-// Run applies the cluster's current lease and Raft timing to this node until ctx is done. If this node loses
-// the primary role while lease renewals are late, Run also reports that to the Raft leader. The leader can then
-// lengthen the lease.
+// Run applies the cluster's timing level, a preset of lease and Raft timeouts, to this node until ctx is done.
+// It also sends the reports that [Controller.Deposed] queues. They tell the Raft leader that this node lost the
+// primary role while lease renewals were late, so that the leader can lengthen the lease.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

@@ -19,8 +19,9 @@ import (
 //
 // Reports are not saved to disk, because a longer lease does not help against crashes.
 type stall struct {
-	Name  string        `json:"name"`  // the node's name
-	Level lease.Level   `json:"level"` // the lease duration preset in force when the primary lost its role
+	Name string `json:"name"` // the node's name
+	// Level is the timing level, a lease duration preset, that was in force when the primary lost its role.
+	Level lease.Level   `json:"level"`
 	Delay time.Duration `json:"delay"` // how late the lease renewal was when the primary lost its role
 	// Age is the time from the start of the delay until this report was sent.
 	Age   time.Duration `json:"age"`
@@ -73,8 +74,9 @@ func (c *Controller) report(ctx context.Context, s stall) {
 }
 
 // raiseAfter runs on the Raft leader when a former primary reports that a late lease renewal cost it its role.
-// It lengthens the lease, unless the lease is already long enough. It ignores the report unless a quorum of
-// voters has been running since the delay began. A repeated report is harmless.
+// It proposes a higher timing level, and thus a longer lease, unless the level is already high enough. It
+// ignores the report unless a quorum of voters has been running since the delay began. A repeated report is
+// harmless.
 func (c *Controller) raiseAfter(ctx context.Context, s stall) (member.Empty, error) {
 	if err := c.member.Raft.Barrier(ctx); err != nil { // a new leader's state may lag behind
 		return member.Empty{}, err

@@ -23,8 +23,8 @@ const (
 	pollInterval = 15 * time.Second
 )
 
-// Term tracks the lease renewal delays of one primary during its term. Based on them, it lengthens or shortens
-// the cluster's lease. It is safe for concurrent use.
+// Term tracks the lease renewal delays of one primary during its term. Based on them, it changes the cluster's
+// timing level, which sets the lease duration. It is safe for concurrent use.
 type Term struct {
 	c *Controller
 

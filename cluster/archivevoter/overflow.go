@@ -141,7 +141,8 @@ func readConcatenated(ctx context.Context, st Store, keys []string) (text []byte
 
 // Tails reads the archive voter's [Record] from the named object, and returns each database's commits that were
 // not archived yet. A restore uses them to recover the newest commits. Tails works without the encryption key
-// that only cluster members have.
+// that only cluster members have. Each value is a [Tail.Open], which package voterlog decrypts with a separate
+// key.
 func Tails(ctx context.Context, st Store, key string) (map[string][]byte, error) {
 	text, _, err := st.Read(ctx, key)
 	var f file
