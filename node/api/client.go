@@ -76,9 +76,9 @@ func (c *Client) Ready(ctx context.Context) error {
 	return c.do(ctx, http.MethodGet, "/readyz", nil)
 }
 
-// Wait blocks until a commit is visible in the node's copy of the database. The bookmark argument is the string
-// that identifies the commit. The returned [*Error] matches [ErrLineLost] if the commit was lost in a failover,
-// and [context.DeadlineExceeded] if the timeout expires first.
+// Wait blocks until a commit is visible in the node's database. The bookmark argument is the string that
+// identifies the commit. The returned [*Error] matches [ErrLineLost] if the commit was lost in a failover, and
+// [context.DeadlineExceeded] if the timeout expires first.
 func (c *Client) Wait(ctx context.Context, db, bookmark string, timeout time.Duration) (Reached, error) {
 	query := url.Values{"bookmark": {bookmark}, "timeout": {timeout.String()}}
 	return getAs[Reached](ctx, c, databasePath(db, "wait"), query)

@@ -66,7 +66,7 @@ type OnceEnd struct {
 }
 
 // OnceRunner is a [Backend] that coordinates commands that must run only once in the cluster, such as
-// migrations.
+// migrations. Both methods may be called on any node.
 type OnceRunner interface {
 	// Once serves one "lsnode once" client. Through the callback, it tells the client what to do, such as to
 	// wait or to run its command. The call blocks while that command runs.
