@@ -23,8 +23,8 @@ func (c *Cluster) SetArchiveVotes(ctx context.Context, wanted bool) error {
 // Call Held only on the Raft leader. It reads a cache that is outdated on other nodes.
 func (c *Cluster) Held() archivevoter.Held { return c.archive.Held() }
 
-// ArchiveVote returns the current status of the archive voter, an object store that casts the third vote in a
-// two-host cluster.
+// ArchiveVote returns the current status of the archive voter. In a two-host cluster, the archive can act as
+// the third voter.
 func (c *Cluster) ArchiveVote() ArchiveVote {
 	t, err := c.currentTerm()
 	return c.archive.Status(err == nil && t.archive.Holds())
@@ -61,6 +61,6 @@ func (c *Cluster) HoldInArchive(ctx context.Context, enough func(archivevoter.He
 // be safe for concurrent use.
 type Archive = reconfig.Archive
 
-// ArchiveVote is the status of the archive voter (an object store that casts the third vote in a two-host
-// cluster), as this node sees it.
+// ArchiveVote is the status of the archive voter, as this node sees it. In a two-host cluster, the archive can
+// act as the third voter.
 type ArchiveVote = reconfig.ArchiveStatus

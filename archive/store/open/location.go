@@ -200,8 +200,8 @@ type Options struct {
 	Attempts int
 	Keys     *sealed.Keys // encryption keys; nil means no encryption
 	// Anchor lets file:// and sftp:// stores detect an unmounted disk. It is the key of an object that always
-	// exists on that disk. While the object is missing, operations on other keys fail with
-	// [store.ErrNotMounted]. An empty Anchor disables the check.
+	// exists on that disk. While that object is missing, the store returns [store.ErrNotMounted] instead of
+	// reporting other objects as missing or creating its directory. An empty Anchor disables the check.
 	Anchor string
 }
 

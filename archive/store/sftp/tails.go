@@ -57,8 +57,8 @@ type dirReader interface {
 	list(dir string) ([]fs.FileInfo, error)
 }
 
-// read returns the entries of dir, omitting metadata files and names that sort before the from argument; see
-// [files.Wanted]. It can answer from the cache if the directory is large and has not changed.
+// read returns the entries of dir that a listing may need. The from argument is the name at which the listing
+// starts; see [files.Wanted]. The result can come from the cache if the directory is large and has not changed.
 func (t *tails) read(c dirReader, dir, from string) ([]fs.FileInfo, error) {
 	t.mu.Lock()
 	last, large := t.byDir[dir]
