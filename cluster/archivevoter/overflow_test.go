@@ -82,7 +82,7 @@ func TestLargeRecord(t *testing.T) {
 	})
 }
 
-// Reading a large voter state fails if one of the objects that it is split into is corrupt.
+// Reading a large archive voter record fails if one of the overflow objects that it is split into is corrupt.
 func TestOtherContent(t *testing.T) {
 	m := store.NewMemory(nil)
 	p := newPair(t, m)

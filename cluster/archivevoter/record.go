@@ -145,7 +145,7 @@ const (
 	overflowVersion = 2
 )
 
-// file is the JSON format in which the archive voter's state is stored. The Lease field is not encrypted, so
+// file is the JSON format in which the archive voter's [Record] is stored. The Lease field is not encrypted, so
 // that operators can read it.
 type file struct {
 	Version int    `json:"version"`

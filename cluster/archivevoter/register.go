@@ -69,19 +69,19 @@ type register struct {
 const (
 	// maxAttempts limits the attempts at one update, whether they fail by conflict or by error.
 	maxAttempts = 8
-	// retryDelay is the wait before a failed store request is retried. It does not apply to version conflicts
-	// or rate limits.
+	// retryDelay is the wait before a failed store request is retried. It does not apply to a write that fails
+	// because of a version conflict or a rate limit.
 	retryDelay = 50 * time.Millisecond
 	// maxRereads is how many times a read is retried if the voter's [Record] is missing or has gone back to an
 	// older version. After that, the Record counts as lost.
 	maxRereads = 3
 )
 
-// update runs a read-modify-write cycle on the archive voter's state. It reads the state from the store unless
-// the cache is valid, and passes the state to the decide callback. If the callback's verdict is Write, update
-// stores the callback's result by compare-and-swap. It makes up to maxAttempts attempts.
+// update runs a read-modify-write cycle on the archive voter's [Record]. It reads the record from the store
+// unless the cache is valid, and passes the record to the decide callback. If the callback's verdict is Write,
+// update stores the callback's result by compare-and-swap. It makes up to maxAttempts attempts.
 //
-// It returns the state on which the decision was based and, if it wrote, the time at which the write was sent.
+// It returns the record on which the decision was based and, if it wrote, the time at which the write was sent.
 func (r *register) update(ctx context.Context,
 	decide func(*Record) (*Record, Verdict)) (old *Record, sent time.Duration, _ Verdict, err error) {
 	var writeID string // ID of the last failed write, which may have taken effect anyway

@@ -26,7 +26,8 @@ const maxRounds = 10
 // primary. Call See after each read or write of the archive voter's [Record]. The boolean argument is true if
 // this host wrote that Record.
 //
-// A vote of unknown age is ignored. It must have appeared between two calls that are less than t.Lease apart.
+// A new vote counts only if the previous call was less than t.Lease ago. Otherwise the election could be long
+// past.
 func (o *Rival) See(r *Record, own bool, now time.Duration, t Timing) {
 	switch {
 	// A new primary holds the lease, so the election is over. Reset the back-off.

@@ -217,7 +217,7 @@ func (v *Voter) Create(ctx context.Context, log Raft) error {
 	if v.reg.record == nil {
 		_, err = v.reg.write(ctx, &Record{Raft: log})
 	}
-	if err != nil { // The write may have succeeded despite the error, so check whether the object exists.
+	if err != nil { // The write may have succeeded despite the error, so check whether the record exists.
 		err = v.reg.read(ctx)
 	}
 	v.recordResult(err)
@@ -416,8 +416,8 @@ func (v *Voter) Lift(ctx context.Context, term, lastIndex, lastTerm uint64) (Raf
 	return old.Raft, max(term, old.Raft.Term) + 1, nil
 }
 
-// Read returns the position of the last commit that the archive voter holds for each database. It bypasses the
-// cache, so success also proves that this host can find and decrypt the voter's [Record].
+// Read returns each database's last position in the archive voter's [Record]. It bypasses the cache, so success
+// also proves that this host can find and decrypt the Record.
 func (v *Voter) Read(ctx context.Context) (positions map[string]state.Position, err error) {
 	old, _, _, err := v.update(ctx, alwaysReread, func(*Record, bool) (*Record, Verdict) { return nil, Agreed })
 	if err != nil {

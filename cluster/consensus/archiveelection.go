@@ -113,8 +113,8 @@ func (t *peerTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddre
 	return err
 }
 
-// A Raft leader can leave a copy of its log in the archive. catchUpLoop fetches that copy when the archive
-// denies this node a vote because this node's log is older. It runs until Raft is closed.
+// A Raft leader can leave a copy of its log in the archive voter's record. catchUpLoop fetches that copy when
+// the archive voter denies this node a vote because this node's log is older. It runs until Raft is closed.
 func (a *archiveVoter) catchUpLoop() {
 	for {
 		select {

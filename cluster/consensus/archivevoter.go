@@ -201,8 +201,8 @@ func (a *archiveVoter) context() (context.Context, context.CancelFunc) {
 }
 
 // Disk returns a function that reads this node's Raft snapshot and log, so that they can be copied to the
-// archive. The function fails unless this node is the leader of the given term both before and after reading. A
-// leader never overwrites its entries, so the result is consistent.
+// archive voter's record. The function fails unless this node is the leader of the given term both before and
+// after reading. A leader never overwrites its entries, so the result is consistent.
 func (c *Consensus) Disk(term uint64) archivevoter.Log {
 	return func(archivevoter.Raft) (archivevoter.Raft, error) {
 		a := c.archive
