@@ -41,7 +41,7 @@ const (
 	// found damage.
 	Archive Type = "archive"
 	// Quarantine means that local commits which the rest of the cluster lacks were saved in the quarantine
-	// directory. Event.Commits is their number, or a lower bound if the exact number is unknown.
+	// directory. Event.Commits is their number, or an estimate if the exact number is unknown.
 	Quarantine Type = "quarantine"
 	// Repair means that a replica was found damaged, or that its page-by-page repair started, finished or
 	// failed. Change says which.

@@ -88,8 +88,8 @@ func TestRestartReportsFailure(t *testing.T) {
 	}
 }
 
-// Restart fails and leaves the application process running if the new configuration is invalid or a migration
-// is in progress.
+// Restart fails and leaves the application process running if the new configuration is invalid. It does the
+// same if a migration is still running when the timeout expires.
 func TestRestartKeepsTheApplication(t *testing.T) {
 	f := newRestartFixture(t)
 	pid := f.Status().PID

@@ -25,8 +25,8 @@ type Archives struct {
 	policy       atomic.Pointer[archiver.Policy] // set by a configuration reload; nil means use Config
 	destinations []*destination
 	testRestores *TestRestoreRunner
-	// proofErr is the error from the last attempt to record a new cluster token as valid in the archive during
-	// a token rotation. It is nil if that attempt did not fail.
+	// proofErr is the error from the last attempt to update the archive's owner record for a new cluster token,
+	// during a token rotation. It is nil if that attempt did not fail.
 	proofErr  atomic.Pointer[string]
 	startedAt time.Time
 

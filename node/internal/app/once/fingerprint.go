@@ -41,8 +41,7 @@ func fingerprintBefore(t state.Task) fingerprint {
 // contentOf returns the database checksum contained in a bookmark (a position, as text). Unlike the whole
 // bookmark, the checksum does not change when a new primary is elected.
 func contentOf(bookmark string) walstream.Checksum {
-	// A database that does not exist has "" in place of a position. Parsing then fails, which yields a zero
-	// checksum.
+	// The bookmark of a database that does not exist is empty. Parsing it fails, which yields a zero checksum.
 	pos, _ := walstream.ParseBookmark(bookmark)
 	return pos.Checksum
 }
