@@ -58,7 +58,7 @@ func TestOnce(t *testing.T) {
 	}
 	<-done
 
-	// The node must notice when the client disconnects while it is running the run-once command.
+	// The node must notice a client that disconnects after being told to run its command.
 	ctx, leave := context.WithCancel(t.Context())
 	steps = nil
 	err := client.Once(ctx, Once{ID: "run", Digest: "d"}, func(s OnceStep) error {

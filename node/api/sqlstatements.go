@@ -36,8 +36,9 @@ func convertStatements(body []byte) (*hrana.Pipeline, responder, error) {
 
 // statementsResponse builds the response for libSQL's oldest protocol; see convertStatements. The client
 // receives an array with one element per statement: {"results": …} for each that succeeded, {"error": …} for
-// the one that failed, and null for each that was skipped. If the statements succeed but leave a transaction
-// open, an extra error element reports the rollback.
+// the one that failed, and null for each that was skipped. If the whole request fails, every statement gets
+// that error. If the statements succeed but leave a transaction open, an extra error element reports the
+// rollback.
 type statementsResponse struct {
 	in    jsonReader
 	out   *bufio.Writer

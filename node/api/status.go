@@ -119,8 +119,8 @@ type Database struct {
 	SyncedTXID string `json:"synced_txid"` // highest TXID durable on a quorum; empty if unknown to this node
 	WALBytes   int64  `json:"wal_bytes"`
 	SizeBytes  int64  `json:"size_bytes"` // database size as of the last logged transaction
-	// Quarantined is the number of this database's commits that the cluster lost in a failover, but that this
-	// node has saved in its quarantine directory for manual recovery.
+	// Quarantined is the number of this database's commits that this node has saved in its quarantine directory
+	// for manual recovery. Typically the cluster lost these commits in a failover.
 	Quarantined int `json:"quarantined"`
 	// DamagedPages is the number of local pages that were found corrupted and are not yet repaired.
 	DamagedPages int `json:"damaged_pages,omitempty"`
