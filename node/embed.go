@@ -21,8 +21,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// guardArgument is the first command-line argument when a program re-executes itself as the node's watchdog
-// process (the guard).
+// guardArgument is the first command-line argument when a program re-executes itself as the node's guard
+// process.
 const guardArgument = "lsnode-guard"
 
 // workerArgument is the first command-line argument when a program re-executes itself as the worker process
@@ -49,9 +49,9 @@ func Guard() {
 	if len(os.Args) != 3 || os.Args[1] != guardArgument {
 		return
 	}
-	// This process is the node's watchdog. It must outlive the node in order to make the databases read-only,
-	// and exits on its own afterwards. It therefore ignores the signals that are sent to all processes of a
-	// service or terminal.
+	// This process is the node's guard. It must outlive the node in order to make the databases read-only, and
+	// exits on its own afterwards. It therefore ignores the signals that are sent to all processes of a service
+	// or terminal.
 	signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
 	out := logwriter.New(os.Stderr, nil)
 	log := slog.New(slog.NewTextHandler(out, nil)).With(slog.Int("guard_pid", os.Getpid()))
@@ -68,7 +68,7 @@ func Guard() {
 type Change struct {
 	// Role is [api.RolePrimary] only once the node has opened its databases for writes. Connections opened from
 	// then on can write. A connection that used a database while it was read-only stays read-only, because
-	// SQLite caches that state.
+	// SQLite caches that state. Connections that load the lsnode extension are an exception.
 	Role    api.Role
 	Epoch   uint64 // highest epoch known to the node
 	Primary string // name of the primary; empty if unknown
@@ -81,8 +81,8 @@ type Change struct {
 // same reason the application must not open a database file, its -wal or its -shm by any other means, not even
 // to copy it.
 //
-// If a write transaction stays open long after the node's lease has expired, the node's watchdog process (the
-// guard) kills the application to stop it from writing.
+// If a write transaction stays open long after the node's lease has expired, the node's guard process kills the
+// application to stop it from writing.
 type Running struct {
 	stop    context.CancelFunc
 	done    chan struct{} // closed when the node has stopped
@@ -95,7 +95,7 @@ type Running struct {
 // Start runs a node in this process, like [Run], and returns once the node is serving. The node may become a
 // follower or the primary later; see [Running.Changes].
 //
-// The node needs a watchdog process that makes the databases read-only if this process dies or hangs. By
+// The node needs a guard process, which makes the databases read-only if this process dies or hangs. By
 // default, Start re-executes this program for that purpose, so main must call [Guard] first.
 //
 // ctx applies only to startup. The node runs until [Running.Stop] is called or until it stops on its own, as

@@ -13,16 +13,15 @@ import (
 	"github.com/lsnode/lsnode/node/internal/host/backoff"
 )
 
-// errGuardFenced ends this node's term as primary. It means that the node's watchdog process (the guard)
-// considered the node dead or hung, and made its databases read-only.
+// errGuardFenced ends this node's term as primary. It means that the node's guard process considered the node
+// dead or hung, and made its databases read-only.
 var errGuardFenced = errors.New("the guard fenced the databases because this node did not renew its lease in time")
 
-// guardPollInterval is how often a primary checks whether its watchdog process (the guard) has made the
-// databases read-only.
+// guardPollInterval is how often a primary checks whether its guard process has made the databases read-only.
 const guardPollInterval = 200 * time.Millisecond
 
-// openGuard sets up the state that this node shares with its watchdog process (the guard). If that fails, the
-// node runs without a guard.
+// openGuard sets up the state that this node shares with its guard process. If that fails, the node runs
+// without a guard.
 func (n *Node) openGuard() {
 	if len(n.cfg.Guard) == 0 {
 		return
@@ -86,8 +85,8 @@ func (n *Node) updateGuardVoters(ctx context.Context) {
 	}
 }
 
-// watchGuard blocks until this node's watchdog process (the guard) has made the databases read-only in the
-// given epoch, and then returns errGuardFenced. It returns nil if ctx is done first.
+// watchGuard blocks until this node's guard process has made the databases read-only in the given epoch, and
+// then returns errGuardFenced. It returns nil if ctx is done first.
 func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	for !n.shared.Guard.Fenced(epoch) {
 		if !backoff.SleepAligned(ctx, guardPollInterval) {
@@ -100,7 +99,7 @@ func (n *Node) watchGuard(ctx context.Context, epoch uint64) error {
 	return errGuardFenced
 }
 
-// guardStatus returns the status of this node's watchdog process (the guard).
+// guardStatus returns the status of this node's guard process.
 func (n *Node) guardStatus() api.Guard {
 	s := n.shared.Guard.Status()
 	g := api.Guard{PID: s.PID, Restarts: s.Restarts, Late: s.Late.Count,

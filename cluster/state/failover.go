@@ -11,7 +11,7 @@ const (
 	MaxFailovers   = 64 // failover records retained; older ones are dropped
 	maxCandidates  = 16 // voters recorded per failover
 	maxPositions   = 16 // database positions recorded per voter
-	maxQuarantined = 64 // reports of lost commits recorded per failover
+	maxQuarantined = 64 // reports of quarantined commits recorded per failover
 )
 
 // Cause is the reason for a change of primary.
@@ -24,8 +24,8 @@ const (
 	// CauseSwitchover means that the old primary handed over its role, for example on request or during a clean
 	// shutdown.
 	CauseSwitchover Cause = "switchover"
-	// CauseGuard means that lsnode died or hung on the old primary, and its guard (a watchdog process) made the
-	// databases read-only.
+	// CauseGuard means that lsnode died or hung on the old primary, and its guard process made the databases
+	// read-only.
 	CauseGuard Cause = "guard"
 	// CauseFenced means that the old primary stepped down and made its databases read-only, for example after
 	// losing the lease.

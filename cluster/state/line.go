@@ -20,8 +20,8 @@ type Term struct {
 	Start map[string]Position `json:"start,omitempty"`
 }
 
-// Line is the cluster's timeline: the tenures of its primaries, in ascending order of epoch. Nodes compare
-// their logs with it to find commits that a failover discarded. A Line is never modified in place.
+// Line is the cluster's timeline: the [Term] of each primary, in ascending order of epoch. Nodes compare their
+// logs with it to find commits that a failover discarded. A Line is never modified in place.
 type Line struct {
 	Terms []Term `json:"reigns,omitempty"`
 }

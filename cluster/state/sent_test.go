@@ -12,9 +12,9 @@ func sentIn(epoch uint64, cursors map[string]string, receivers ...string) Comman
 	return Command{Sent: &Sent{Epoch: epoch, Places: cursors, Receivers: receivers}}
 }
 
-// The cluster state records how far each sink (a consumer of row changes) has read. These positions survive a
-// failover, cannot be overwritten by the old primary, and are deleted with their database. A Raft snapshot that
-// contains them has a version that older binaries reject.
+// The cluster state stores a cursor that records how far each sink has read a database's row changes. The
+// cursors survive a failover, cannot be overwritten by the old primary, and are deleted with their database. A
+// Raft snapshot that contains them has a version that older binaries reject.
 func TestSent(t *testing.T) {
 	s := mustApply(t, cluster(t), Command{AddDatabase: &AddDatabase{Name: "web"}}, candidacy("n1"), promote(1, "n1", Position{}),
 		sentIn(1, map[string]string{"crm/app": "a1", "crm/web": "w1", "crm/gone": "g1"}),
@@ -43,9 +43,9 @@ func TestSent(t *testing.T) {
 	}
 }
 
-// The cluster state stores at most MaxSent read positions of sinks (consumers of row changes). When there are
-// more, it drops the positions of sinks that are no longer configured. If too many remain, the update is
-// rejected.
+// The cluster state stores at most MaxSent cursors, each of which records how far a sink has read a database's
+// row changes. When there are more, it drops the cursors of sinks that are no longer configured. If too many
+// remain, the update is rejected.
 func TestSentIsBounded(t *testing.T) {
 	s := mustApply(t, cluster(t), candidacy("n1"), promote(1, "n1", Position{}))
 	cursors := map[string]string{}

@@ -72,8 +72,8 @@ type State struct {
 	// package.
 	Archive map[string]json.RawMessage `json:"archive,omitempty"`
 
-	// Tasks holds the latest attempt of each run-once command, in order of start. The oldest are dropped beyond
-	// [MaxTasks].
+	// Tasks holds the latest attempt of each run-once command, in order of start. To stay within [MaxTasks],
+	// the oldest tasks are dropped unless they are still running.
 	Tasks []Task `json:"tasks,omitempty"`
 
 	// Sent records how far row changes have been delivered to each sink (consumer). It maps a [SentKey] to the

@@ -8,8 +8,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// TermEnd describes how a primary's term ended. The primary or its watchdog process (the guard) sends it to
-// the voters once the databases are closed to writers.
+// TermEnd describes how a primary's term ended. The primary or its guard process sends it to the voters once
+// the databases are closed to writers.
 type TermEnd struct {
 	Reason state.Cause   `json:"reason,omitempty"`
 	Held   time.Duration `json:"held,omitempty"` // in a switchover, how long the primary has already blocked writers

@@ -14,7 +14,7 @@ const (
 	// on its host sends this request.
 	methodCampaign = "cluster.campaign"
 	// MethodFenced notifies a voter that nothing can be written in an epoch any more. The sender is the epoch's
-	// former primary or candidate, or that node's watchdog process (the guard).
+	// former primary or candidate, or that node's guard process.
 	MethodFenced = "cluster.fenced"
 )
 

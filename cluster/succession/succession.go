@@ -66,8 +66,8 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
-// Archive gives access to the archive voter, an object store that casts the third vote in a cluster of two
-// hosts.
+// Archive gives access to the archive voter, a record in the archive that provides the third vote in a cluster
+// of two hosts.
 type Archive interface {
 	// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. The
 	// ID names the archive voter, whose record the two hosts share. Quiet must return quickly.
