@@ -54,8 +54,8 @@ type Input struct {
 	Databases []string // the registered databases
 	Line      state.Line
 	Answers   []Answer
-	// Chosen is true if the previous primary picked this node as its successor in a switchover. This node then
-	// stays the candidate even if another node has a higher priority.
+	// Chosen is true if the previous primary picked this node as its successor in a switchover. Another node's
+	// higher priority is then no reason to hand over leadership.
 	Chosen bool
 	// Former is the ID of the previous primary. After a switchover, that node may be shutting down. A successor
 	// with a full disk therefore skips it when looking for a node with free space.

@@ -136,8 +136,8 @@ func (t *ArchiveSession) otherHosts(hosts []string, ready []consensus.Member) (i
 	return ids
 }
 
-// removeArchiveVoter ends the archive's role as a voter. It removes the voter from the Raft configuration and
-// from the replicated state, and then tries to delete the voter's data from the archive.
+// removeArchiveVoter ends the archive's role as a voter. It removes the archive voter from the Raft
+// configuration and from the replicated state. It then tries to delete the voter's record from the archive.
 func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -154,8 +154,8 @@ func (t *ArchiveSession) removeArchiveVoter(ctx context.Context, id string) erro
 	return t.deleteArchiveVoter(ctx, id)
 }
 
-// deleteArchiveVoter cleans up after the archive has stopped being a Raft voter. It removes the voter from the
-// replicated state. It then tries to delete the objects in the archive that held the voter's state.
+// deleteArchiveVoter cleans up after the archive has stopped being a Raft voter. It removes the archive voter
+// from the replicated state. It then tries to delete the voter's record and stored commits from the archive.
 func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) error {
 	if _, err := t.member.Apply(ctx, state.Command{MakeVoter: &state.MakeVoter{}}); err != nil {
 		return fmt.Errorf("remove the archive voter from the cluster state: %w", err)

@@ -51,8 +51,8 @@ type ArchiveSession struct {
 	// is reachable. It is raised when the follower is too slow or is about to be removed.
 	demand atomic.Int32
 	// mayHoldClaim is true while this primary's lease may be stored in the archive, where it stops the other
-	// host from taking over. The flag is set before the lease is written there, and cleared after the lease is
-	// erased.
+	// host from taking over. The flag is set before the lease is written there. claimState.release clears it
+	// after erasing the lease.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
 	// lastHostCheck is when Adjust last asked the follower about its access to the archive. Adjust uses it to
@@ -193,9 +193,8 @@ func (h *claimState) release(ctx context.Context) {
 	h.lastNeeded = clock.Now()
 }
 
-// Release tries to remove this primary's lease from the archive, which acts as a voter, so that a successor
-// need not wait for the lease to expire. Call it when the primary's term has ended and its databases reject
-// writes.
+// Release tries to remove this primary's lease from the archive voter's record, so that a successor need not
+// wait for the lease to expire. Call it when the primary's term has ended and its databases reject writes.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)

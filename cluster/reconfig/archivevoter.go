@@ -23,8 +23,8 @@ type Archive interface {
 	// Place returns a string that identifies the configured object store, so that the node notices when the
 	// archive moves. Voting data found at a new location may be outdated, and must not be used.
 	Place() string
-	// Open returns the object store in which the archive, acting as a Raft voter, keeps its state. An error
-	// explains why the archive cannot vote, permanently or for now.
+	// Open returns the object store that holds the archive voter's record. An error explains why the archive
+	// cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
 	// Ready returns nil if the archive can become the third voter of a two-host cluster. This node must be
 	// primary, and every database with commits must already be in the archive. As a voter, the archive then has
@@ -51,9 +51,9 @@ type ArchiveConfig struct {
 	Logger *slog.Logger
 }
 
-// ArchiveVoter is this node's handle on the archive voter, an object store that casts the third vote in a
-// two-host cluster. That voter has no process of its own. Its state is one record in the store, which the hosts
-// read and write on its behalf. An ArchiveVoter is safe for concurrent use.
+// ArchiveVoter is this node's handle on the archive voter, which casts the third vote in a two-host cluster.
+// That voter has no process of its own. Its state is one record in the archive, which the hosts read and write
+// on its behalf. An ArchiveVoter is safe for concurrent use.
 type ArchiveVoter struct {
 	member *member.Member
 	config ArchiveConfig
@@ -113,8 +113,8 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the archive voter (an object store that casts the third vote) with the given ID, or nil if this
-// node has no access to that voter.
+// get returns the client for the archive voter with the given ID. It returns nil if this node cannot use that
+// voter's record in the archive.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
