@@ -15,8 +15,8 @@ import (
 // not write them, so a later fsync would succeed although data is missing.
 type syncFailure struct {
 	sync.Mutex
-	// err is the error of the last failed fsync. It is nil if no fsync has failed, or if a WAL restart has
-	// since resolved the failure.
+	// err is the error of the last failed fsync, or nil if no failure is outstanding. [DB.Sync] clears a
+	// failure on the WAL once the WAL has restarted and has a new commit.
 	err  error
 	main bool // an fsync of the main database file failed; this failure never clears
 	// salt is the WAL's salt at the time when the fsync failed, or zero if it is not known yet. A different

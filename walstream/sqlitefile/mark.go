@@ -10,9 +10,9 @@ import (
 	"runtime"
 )
 
-// CurrentMark returns the write version (byte 18 of page 1) as of the latest commit. A value above [MarkWAL],
-// such as [MarkFenced], makes SQLite treat the database as read-only. CurrentMark takes no lock and can be
-// called while other processes write.
+// CurrentMark returns the write version (byte 18 of page 1) as of the latest commit. The value [MarkFenced]
+// means that lsnode has fenced the database, so SQLite treats it as read-only. CurrentMark takes no lock and
+// can be called while other processes write.
 func CurrentMark(f Files) (byte, error) {
 	b, err := currentHeader(f)
 	if err != nil {

@@ -31,8 +31,9 @@ func sumPage(page []byte) {
 	binary.LittleEndian.PutUint32(page[4092:], b)
 }
 
-// Setting the read-only flag in the database header keeps page 1 valid for SQLite's cksumvfs extension, which
-// stores a checksum at the end of each page. The flag does not affect the page checksum that nodes compare.
+// Fencing a database sets a read-only mark in the header on page 1. SetMark keeps that page valid for SQLite's
+// cksumvfs extension, which stores a checksum at the end of each page. The mark does not affect the page
+// checksum that nodes compare.
 func TestMarkKeepsChecksumOfPage(t *testing.T) {
 	t.Parallel()
 	page := checkedPage()

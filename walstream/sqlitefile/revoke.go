@@ -13,7 +13,8 @@ import (
 // revokedVersion is a wal-index version that no SQLite release knows.
 const revokedVersion = 0x4c534e00 // "LSN\0"
 
-// ErrRevoked means that [RevokeIndex] has made the wal-index unusable for SQLite clients.
+// ErrRevoked means that [RevokeIndex] has made the wal-index unusable for SQLite clients. It is usually
+// wrapped, so test for it with errors.Is.
 var ErrRevoked = errors.New("the wal-index is revoked: SQLite clients can neither read nor write through it")
 
 // RevokeIndex makes a wal-index unusable for SQLite by giving its header an unknown version. Every connection

@@ -44,13 +44,14 @@ type Message struct {
 
 const messageVersion = 1
 
-// encodeWhole appends to b a message of kind Whole, which carries a complete transaction. Every unencrypted
-// message has this layout, with sizes in bytes and all integers big-endian:
+// Every unencrypted message that the primary sends over NATS has this layout, with sizes in bytes and all
+// integers big-endian:
 //
 //	version (1) | kind (1) | body
 //
-// For kind Whole, the body is a record of the transaction log, which has its own CRC. For the other kinds, the
-// body is a transaction header (walstream.AppendHeader) followed by a CRC-32C of all preceding bytes.
+// For kind Whole, which carries a complete transaction, the body is a record of the transaction log, with its
+// own CRC. For the other kinds, the body is a transaction header (walstream.AppendHeader) followed by a CRC-32C
+// of all preceding bytes.
 
 func encodeWhole(b, record []byte) []byte {
 	b = append(b, messageVersion, byte(Whole))
