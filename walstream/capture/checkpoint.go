@@ -17,8 +17,8 @@ const (
 	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
 	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
 	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	// holdShare limits how much of the time writers are blocked. After a forced WAL restart has blocked them
-	// for a duration d, the next one waits holdShare*d.
+	// holdShare limits how much of the time writers are blocked. After a successful forced WAL restart has
+	// blocked them for a duration d, shortenLocked waits at least holdShare*d before it forces another.
 	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
 	minForceBackoff = 100 * time.Millisecond // initial delay after a forced WAL restart fails

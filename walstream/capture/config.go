@@ -29,8 +29,8 @@ type Config struct {
 	Name string
 	// Epoch is the primary's current epoch. Capture labels each transaction that it ships with this epoch.
 	Epoch walstream.Epoch
-	// Start is the position of the last transaction in this node's transaction log, or zero if that log is
-	// empty.
+	// Start is the position at which this node's transaction log ends, or zero if the log has nothing for this
+	// database.
 	Start walstream.Position
 	// Place is the location in the WAL that corresponds to the position Start, or zero if it is unknown.
 	// [Capture.Resume] continues reading from there.
@@ -105,8 +105,8 @@ var (
 	// ErrDiscontinuous means that commits may have been missed: capture cannot prove that the WAL continues
 	// from the last captured frame. This package reports it as a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
-	// ErrFenced means that the database header in page 1 marks the database as read-only. A primary never sets
-	// that mark while it captures, so the mark was set before capture started or by another process.
+	// ErrFenced means that the database is fenced: its header in page 1 marks it as read-only. A primary never
+	// sets that mark while it captures, so the mark was set before capture started or by another process.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.
@@ -132,9 +132,8 @@ var (
 // captured frame. It wraps [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile is true if the database file has not been replaced, and the host has not rebooted, since the
-	// last captured commit. The database then still contains every captured commit, unless the file was
-	// overwritten in place.
+	// SameFile is true if the open database file is known to be the one that was last captured, within the same
+	// boot of the host. The file may still have been overwritten in place.
 	SameFile bool
 }
 

@@ -13,8 +13,8 @@ import (
 
 // Drain blocks writers, ships the remaining commits, and returns the write lock. While that lock is held,
 // [Capture.Position] returns the position of the database's last commit. The caller must release the lock, or
-// hand it to the code that makes the database read-only. Drain waits for an open write transaction until ctx is
-// done. On error it does not hold the write lock.
+// pass it on to fence the database, which makes it read-only. Drain waits for an open write transaction until
+// ctx is done. On error it does not hold the write lock.
 func (c *Capture) Drain(ctx context.Context) (_ *sqlitedb.WriteLock, err error) {
 	defer func() {
 		if err != nil {

@@ -121,8 +121,8 @@ func liftedMarkCopied(t *testing.T, want int) {
 	}
 }
 
-// writeMark commits page 1 with the given write version (byte 18). lsnode changes that byte to make a database
-// read-only or writable.
+// writeMark commits page 1 with the given write version (byte 18). lsnode changes that byte to fence a
+// database, which makes it read-only, and to unfence it.
 func writeMark(t *testing.T, w *fixture, mark byte) {
 	t.Helper()
 	var page []byte

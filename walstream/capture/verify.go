@@ -59,8 +59,8 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 	return err
 }
 
-// detectWriteLocked reports whether something other than a checkpoint wrote to the database file. It mainly
-// watches the file's change time and size, and reports each such change only once.
+// detectWriteLocked reports whether something other than a checkpoint may have written to the database file. It
+// mainly watches the file's change time and size, and reports each such change only once.
 //
 // A checkpoint can mask such a write, so it also spot-checks a few pages from time to time.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {

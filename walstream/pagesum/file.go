@@ -91,7 +91,7 @@ func parseSlot(b []byte) (slot, error) {
 type file struct {
 	path   string
 	f      *os.File // nil while the file is not open
-	last   slot     // the newest valid header in the file; zero if there is none
+	last   slot     // the header read by openFile or last written and synced; zero if there is none
 	closed bool     // set by Table.Close; makes the open method fail
 }
 
