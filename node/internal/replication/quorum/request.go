@@ -118,8 +118,8 @@ func call[T any](ctx context.Context, c Caller, node, method string, request any
 	if err != nil || last == nil {
 		return Response{}, err
 	}
-	// The node sent a single response instead of a stream, as earlier versions do. Pass that response to the
-	// callback too.
+	// The node sent a single response instead of a stream. Earlier versions always do, and so does any node if
+	// the request allows no extra responses. Pass that response to the callback too.
 	if each != nil {
 		each(read(*last))
 	}

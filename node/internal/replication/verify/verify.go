@@ -26,7 +26,8 @@ type Verifier struct {
 	*role.Roles
 	follower *replication.Follower
 
-	// ctx is the parent context of the full-file checks that operators request. Close cancels it.
+	// ctx is the parent context of the deep checks that operators request, which read every page of a database
+	// from disk. Close cancels it.
 	ctx    context.Context
 	cancel context.CancelFunc
 	work   sync.WaitGroup
@@ -46,7 +47,8 @@ func New(r *role.Roles, follower *replication.Follower) *Verifier {
 	return &Verifier{Roles: r, follower: follower, ctx: life, cancel: end, checks: map[checkKey]*deepCheck{}}
 }
 
-// Close cancels the full-file checks that operators have requested, and waits for them to stop.
+// Close cancels the running deep checks and waits for them to stop. A deep check reads every page of a database
+// from disk, at an operator's request.
 func (v *Verifier) Close() {
 	v.cancel()
 	v.work.Wait()
@@ -84,7 +86,8 @@ type verifyResponse struct {
 	//
 	// A log that starts after that commit is no sign of damage, so the node then reports the expected position.
 	Position string `json:"position"`
-	// Sums is the combined checksum of all pages of the node's replica.
+	// Sums combines the checksums that the node has stored for all pages of its replica. It describes the
+	// replica at the position in the At field.
 	Sums string `json:"sums"`
 	// At is the position of the replica when the node computed its checksum for this response.
 	At       string            `json:"at"`

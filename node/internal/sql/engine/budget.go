@@ -30,8 +30,8 @@ type reservation struct {
 	reserved int
 }
 
-// add counts n more bytes toward the response's size. It never waits: if the memory budget has no room, it
-// returns false.
+// add counts n more bytes toward the response's size. It never waits. It returns false if the bytes do not fit
+// in the memory budget and another response is already exceeding that budget.
 func (r *reservation) add(n int) bool {
 	if r.used+n > r.reserved+freeResponse && r.reserve(n) != nil {
 		return false

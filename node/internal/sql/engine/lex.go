@@ -53,8 +53,9 @@ var controls = map[[2]string]control{
 	{"COMMIT"}: commit, {"END"}: commit, {"ROLLBACK"}: rollback,
 }
 
-// controlOf reports whether, and how, the first statement in sql starts or ends a transaction. If it does, rest
-// is the text after that statement.
+// controlOf recognizes a plain BEGIN, COMMIT, END or ROLLBACK as the first statement in sql. It returns that
+// statement's meaning and the text after it. For any other statement, including those that use savepoints, it
+// returns notControl.
 func controlOf(sql string) (_ control, rest string) {
 	var words [2]string
 	rest = skipSeparators(sql)

@@ -11,7 +11,8 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// request is one execution of a pipeline (a list of SQL requests) in a client's session.
+// request is one execution of a pipeline (a list of SQL requests). It embeds the client's stream, the state
+// that lasts from one pipeline to the next.
 type request struct {
 	*stream
 	server *Server

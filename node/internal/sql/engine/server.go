@@ -26,8 +26,8 @@ type Server struct {
 	draining chan struct{} // closed by drain, so that no new write transaction can start
 
 	mu sync.Mutex // guards the remaining fields
-	// streams holds the client sessions that the server retains between requests, keyed by stream ID. A session
-	// is removed while a request uses it.
+	// streams holds the clients' streams, the state that the server retains between their requests. It is keyed
+	// by Baton.Stream. A stream is removed while a request uses it.
 	streams map[string]*stream
 	// streaming records which stored client sessions are busy streaming rows, keyed by stream ID. Each channel
 	// is closed when the streaming ends, which wakes the client's next request.
@@ -139,8 +139,8 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.unwatch()
-	// Close the session of a canceled request, because its client will not receive the token needed to continue
-	// it.
+	// Close the stream of a canceled request. Its client will not receive the baton, the token needed to
+	// continue the stream.
 	r.closed = r.closed || r.ctx.Err() != nil
 	answer.Baton = s.checkIn(r.stream, r.task)
 	out.Answer, out.Entries = answer, r.cursor.entries()
@@ -162,10 +162,11 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo restores the client's session to its state before the request, so that the request can be retried.
+// undo restores the client's stream to its state before the request, so that the request can be retried.
 //
-// If the session already had an SQLite connection, undo discards the session instead, because its transaction
-// has ended. A retry rebuilds the session from the baton, the token that the client sends with each request.
+// If the stream already had an SQLite connection, undo discards the stream instead, because that connection's
+// transaction and temporary objects are gone. A retry rebuilds the stream from the baton, the token that the
+// client sends with each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

@@ -75,12 +75,13 @@ func (s *Server) disconnect(st *stream) {
 	s.releaseTurn(st)
 }
 
-// checkOut returns the client session that a baton refers to. A baton is the token from the client's previous
-// response. The caller has exclusive use of the session until it calls [Server.checkIn] or [Server.putBack].
+// checkOut returns the stream (a client's state across requests) that a baton refers to. A baton is the token
+// from the client's previous response. The caller has exclusive use of the stream until it calls
+// [Server.checkIn] or [Server.putBack].
 //
-// An unknown session is rebuilt from the baton, with any open transaction marked as lost.
+// An unknown stream is rebuilt from the baton, with any open transaction marked as lost.
 //
-// If the session is still streaming rows for an earlier request, checkOut waits, and returns errBusy on
+// If an earlier request of the same client is still sending rows, checkOut waits, and returns errBusy on
 // timeout.
 func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*stream, error) {
 	if text == "" {
@@ -134,10 +135,10 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn releases a client's session after a request. It returns a baton, the token with which the client
-// resumes the session. It returns nil if the session is closed.
+// checkIn releases a client's stream after a request. It returns a baton, the token with which the client
+// resumes the stream. It returns nil if the stream is closed.
 //
-// The server stores the session only if the baton alone is not enough to rebuild it.
+// The server stores the stream only if the baton alone is not enough to rebuild it.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
@@ -159,8 +160,8 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack releases a client's session after a request. Unlike [Server.checkIn], it issues no new baton, the
-// token that resumes the session. The client keeps using its old baton.
+// putBack releases a client's stream after a request. Unlike [Server.checkIn], it issues no new baton, the
+// token that resumes the stream. The client keeps using its old baton.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -271,8 +272,8 @@ func (st *stream) abandon(code, why string) stream {
 	return held
 }
 
-// expire runs when a client has been idle for too long. It rolls back the client's open transaction. If there
-// is none, it discards the client's state.
+// expire runs when a client has been idle for too long, or its transaction reaches the time limit between
+// requests. It rolls back the client's open transaction. If there is none, it discards the client's state.
 func (s *Server) expire(id string, since time.Time, after time.Duration) {
 	s.mu.Lock()
 	st := s.streams[id]
