@@ -5,9 +5,9 @@
 // account balances must add up to the expected total after each transaction. Any table checksums that the
 // application stores must match the mirrored tables.
 //
-// The application also adds one row per commit to a table named "register". [Mirror.Check] compares the
-// mirrored rows of that table with a node's database. A match shows that the stream missed no commit, and
-// reported none that a failover later discarded.
+// The application also tracks its commits by adding numbered rows to a table named "register". [Mirror.Check]
+// compares the mirrored rows of that table with a node's database. A match shows that the stream missed none of
+// those commits, and reported none that a failover later discarded.
 package mirror
 
 import (
@@ -145,15 +145,16 @@ type row struct {
 	CRC         uint32
 }
 
-// At returns the position of the last transaction boundary that the mirror has seen in the stream.
+// At returns the database position from the last event ID that was a plain bookmark. Such an ID marks the end
+// of a transaction.
 func (m *Mirror) At() walstream.Position { return m.at }
 
 // Apply applies the next event. It returns an error if the event is malformed or inconsistent with the
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// Between two transactions, the event ID is a plain bookmark, which encodes the database position. Other
-	// IDs leave the mirror's position unchanged.
+	// An event ID that is a plain bookmark marks the end of a transaction and encodes the database position.
+	// Other IDs leave the mirror's position unchanged.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
@@ -282,7 +283,7 @@ func (m *Mirror) checkInvariants() error {
 }
 
 // Check returns an error if the mirror's copy of the table "register" differs from that table in the database
-// at path. The test application adds one row to the table per commit.
+// at path. The test application tracks its commits by adding numbered rows to that table.
 func (m *Mirror) Check(ctx context.Context, path string) error {
 	have, err := oracle.Rows(ctx, path)
 	if err != nil {

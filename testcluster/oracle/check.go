@@ -16,7 +16,7 @@ import (
 
 // Found is the result of comparing a database with a [Record].
 type Found struct {
-	Rows    int   // number of rows in the table "register", which gains one row per test commit
+	Rows    int   // number of rows in the table "register", in which the test writers track their commits
 	Missing []Key // rows that were committed but are absent
 	Phantom []Key // rows that are present, but were never logged or were logged as rolled back
 	Wrong   []Key // rows that are present with different content

@@ -37,7 +37,8 @@ func (l *life) killNode(ctx context.Context) error {
 	return l.start(n)
 }
 
-// kill kills a node's lsnode process. Half of the time it also kills the node's watchdog process (the guard).
+// kill kills a node's lsnode process. Half of the time it also kills the node's guard process and any other
+// descendants, as a host failure would.
 func (l *life) kill(n *testcluster.Node) {
 	if l.rng.IntN(2) == 0 {
 		n.Crash()
@@ -100,8 +101,8 @@ func (l *life) comeBack(context.Context) error {
 	return l.start(n)
 }
 
-// stall suspends a random node for up to 1.5 s. It restarts the node if lsnode's watchdog process (the guard)
-// has killed it in the meantime.
+// stall suspends a random node for up to 1.5 s. The node's guard process may kill the node as hung during that
+// time. If so, stall restarts the node.
 func (l *life) stall(ctx context.Context) error {
 	n, err := l.pickNode(ctx)
 	if err != nil {

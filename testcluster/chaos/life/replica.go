@@ -204,7 +204,7 @@ func (l *life) noteArchived(ctx context.Context) (archivedCommit, error) {
 
 // checkArchiveReplica checks a replica that "lsnode restore --follow" feeds from two archive destinations. The
 // replica must catch up whenever one destination is current and reachable. If the main destination hangs, the
-// replica's status must report it as failing.
+// replica's status must report that destination as failing.
 func (l *life) checkArchiveReplica(ctx context.Context) error {
 	r, b := l.replica, l.ledgers[0]
 	archived, err := l.noteArchived(ctx)

@@ -107,8 +107,8 @@ func awaitTiming(ctx context.Context, n *testcluster.Node, ok func(api.Timing) b
 	}
 }
 
-// stallPrimary suspends the primary, its watchdog process (the guard) and its application, as a hypervisor
-// would. The stall lasts between one and two lease durations.
+// stallPrimary suspends the primary, its guard process and its application, as a hypervisor would. The stall
+// lasts between one and two lease durations.
 func (l *life) stallPrimary(ctx context.Context, lease time.Duration) error {
 	n, err := l.WaitPrimary(ctx)
 	if err != nil {
