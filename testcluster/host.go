@@ -46,10 +46,10 @@ func (h *Host) newBoot() error {
 	return nil
 }
 
-// PowerOff simulates a power failure. It suspends the node, the node's guard (watchdog) processes and the given
+// PowerOff simulates a power failure. It suspends the node, the node's guard processes and the given
 // applications, so that work in progress stays half done. It then cuts the disk's power, kills the processes
-// and unmounts the disk. It is not an error if the node has already exited, for example because the watchdog
-// killed it.
+// and unmounts the disk. It is not an error if the node has already exited, for example because its guard
+// process killed it.
 func (h *Host) PowerOff(rng *mathrand.Rand, apps ...*app.Child) error {
 	// The processes cannot all be suspended at the same instant, so suspend them in random order.
 	halt := func() error {

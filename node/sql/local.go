@@ -156,6 +156,6 @@ const captureWait = 250 * time.Millisecond
 // Forget makes the SQL worker close its idle connections to the database file at path.
 func (s *Service) Forget(ctx context.Context, path string) error { return s.worker.Forget(ctx, path) }
 
-// Kill kills the SQL worker process immediately. The node calls it at the end of its term as primary, before it
-// makes the databases read-only.
+// Kill kills the SQL worker process immediately. A primary calls it before it fences its databases (makes them
+// read-only) at the end of its term.
 func (s *Service) Kill() { s.worker.Kill() }

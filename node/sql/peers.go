@@ -46,8 +46,9 @@ const (
 	// the commit is durable yet.
 	headerCommitted   = "Lsnode-Committed"
 	headerUnconfirmed = "Lsnode-Unconfirmed" // Trailer with the reason that durability could not be confirmed.
-	// headerConfirmed is set if the primary waited for a commit to become durable before it sent the response.
-	// Without this header, the receiver must check the HTTP trailer for a failure.
+	// headerConfirmed is set if the primary finished waiting for a commit to become durable before it sent the
+	// response. If a response reports a commit but lacks this header, the receiver must check the HTTP trailer
+	// for a failure.
 	headerConfirmed = "Lsnode-Confirmed"
 	headerRows      = "Lsnode-Rows" // The body is a cursor's rows or a dump, streamed as it is produced.
 	headerCode      = "Lsnode-Code" // error code of a request that had no effect

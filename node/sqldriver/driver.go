@@ -103,8 +103,8 @@ func (c *conn) markIfReadOnly(err error, used bool) bool {
 func (c *conn) stale() bool { return c.readOnly || c.number <= c.d.staleUpTo.Load() }
 
 // afterCommit waits until a statement's commit is durable, by calling the function passed to [Wrap]. It reports
-// a failed wait as an [*Unconfirmed]. It does not wait inside a transaction, or if the err argument shows that
-// the statement failed.
+// a failed wait as an [*Unconfirmed]. It does not wait inside a [database/sql.Tx], or if the err argument shows
+// that the statement failed.
 func (c *conn) afterCommit(ctx context.Context, err error) error {
 	if err := c.checkReadOnly(err); err != nil || c.inTx {
 		return err
