@@ -119,7 +119,8 @@ func TestStrangersGetNothing(t *testing.T) {
 	t.Logf("%+v", w.verify())
 }
 
-// nodeProtocols lists the ALPN protocol names that the test offers to a node without a client certificate.
+// nodeProtocols lists the ALPN protocol names that nodes use with each other. The test requests these protocols
+// without presenting a client certificate.
 var nodeProtocols = []string{
 	"lsnode-raft/1", "lsnode-rpc/1", "lsnode-gossip/1", "lsnode-nats/1", "lsnode-pull/1",
 	"lsnode-sql/1", "lsnode-forward/1", "lsnode-http/1",

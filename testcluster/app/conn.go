@@ -96,7 +96,8 @@ func (c *Conn) Close() error {
 // IsReadonly reports whether err is SQLite's error for a write to a read-only database.
 func IsReadonly(err error) bool { return isCode(err, sqlite3.ErrReadonly) }
 
-// IsCantOpen reports whether err is SQLITE_CANTOPEN, SQLite's error for a database file that it cannot open.
+// IsCantOpen reports whether err is SQLITE_CANTOPEN, SQLite's error for a database file that it cannot open. A
+// connection also gets this error while lsnode locks all clients out of the database.
 func IsCantOpen(err error) bool { return isCode(err, sqlite3.ErrCantOpen) }
 
 // IsBusy reports whether err is SQLITE_BUSY or SQLITE_LOCKED, including the extended codes that require

@@ -27,12 +27,14 @@ type Report struct {
 	// Seq measures progress: it is the highest sequence number or row ID written or seen. Applications that
 	// observe several writers ("reader" and "hold") report the sum over all writers.
 	Seq int64 `json:"seq,omitempty"`
-	// First is the [Clock] time of the application's first successful operation, such as a commit or a read. It
-	// is reset when a write is rejected or the application restarts. Some benchmark workloads set it to their
-	// start time instead.
+	// First is the [Clock] time of the first successful operation, such as a commit or a read. Some benchmark
+	// workloads set it to their start time instead, and some applications leave it at zero.
+	//
+	// It is reset when a supervised application restarts. Writers such as "bank" also reset it after a rejected
+	// write.
 	First int64 `json:"first,omitempty"`
 	// Last is the [Clock] time of the latest successful operation. For the "load" application, it is the end
-	// time.
+	// time. Some applications leave it at zero.
 	Last     int64 `json:"last,omitempty"`
 	Refused  int64 `json:"refused,omitempty"`  // write attempts that were rejected, usually because the database was read-only
 	Failed   int64 `json:"failed,omitempty"`   // commits or checkpoints that failed, usually with a disk error
