@@ -115,7 +115,7 @@ func startWriter(b *testing.B, path string) *app.Child {
 }
 
 // startRenewingNode starts a stub node that only renews its lease (see [beRenewingNode]), and waits until the
-// node's watchdog process is alive.
+// node's guard process is alive.
 func (s *fixture) startRenewingNode(paths []string) {
 	if err := os.WriteFile(filepath.Join(s.dir, "lock"), nil, 0o600); err != nil {
 		s.t.Fatal(err)
@@ -139,8 +139,8 @@ func (s *fixture) startRenewingNode(paths []string) {
 	}()
 }
 
-// signalAndAwaitLocks sends sig to the node, and polls until the node's watchdog process has taken the write
-// lock of each database. It returns the time of the signal and the time at which it saw the last lock, both on
+// signalAndAwaitLocks sends sig to the node, and polls until the node's guard process has taken the write lock
+// of each database. It returns the time of the signal and the time at which it saw the last lock, both on
 // CLOCK_BOOTTIME. It polls with real-time priority if permitted, so that its own scheduling delay does not
 // inflate the measurement.
 func (s *fixture) signalAndAwaitLocks(ctx context.Context, sig syscall.Signal, paths []string) (signaled, locked time.Duration) {

@@ -77,8 +77,8 @@ func TestPageOfDeadWriter(t *testing.T) {
 	if err := writer.write(node, &next, table{Node: "second"}); err != nil {
 		t.Fatal(err)
 	}
-	// Simulate a node that dies in mid-update. Shared memory holds two copies of the node's state: write to the
-	// spare copy, but do not make it current.
+	// Simulate a node that dies in mid-update. Shared memory has two slots for the node's state: write to the
+	// inactive slot, but do not make it current.
 	at := wordSlots + slotWords*int((node.load(wordTurn)+1)%2)
 	node.store(at, 2)
 	if v, err := guard.read(); err != nil || v.epoch != 1 || v.table.Node != "first" {

@@ -32,7 +32,7 @@ func TestNodeIsStopped(t *testing.T) {
 	s.signal(syscall.SIGSTOP)
 	s.eventually("it is fenced", s.fenced)
 	s.signal(syscall.SIGCONT)
-	// The node held no write lock, so its watchdog process must not have killed it.
+	// The node held no write lock, so its guard process must not have killed it.
 	s.wantAlive()
 }
 
@@ -185,9 +185,9 @@ func TestWALIsKeptForNextLife(t *testing.T) {
 	}
 }
 
-// The node's watchdog process must not open a database while an operator is restoring it. Here the operator
-// copies a backup in two steps: first the database, then its WAL. Opening the database in between would create
-// a wal-index that hides the commits in the backup's WAL.
+// The node's guard process must not open a database while an operator is restoring it. Here the operator copies
+// a backup in two steps: first the database, then its WAL. Opening the database in between would create a
+// wal-index that hides the commits in the backup's WAL.
 func TestReplacedInSteps(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "")

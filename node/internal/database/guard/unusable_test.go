@@ -9,7 +9,7 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbtest"
 )
 
-// After the node dies, its watchdog process prevents both open and new connections from committing, even if the
+// After the node dies, its guard process prevents both open and new connections from committing, even if the
 // database's files were damaged or replaced.
 func TestFenceUnusableFiles(t *testing.T) {
 	t.Parallel()
@@ -59,8 +59,8 @@ func TestFenceUnusableFiles(t *testing.T) {
 	}
 }
 
-// A node whose disk is full blocks writers by holding the write lock. Its watchdog process must not kill it for
-// that. If the node dies anyway, the watchdog makes the database read-only.
+// A node whose disk is full blocks writers by holding the write lock. Its guard process must not kill it for
+// that. If the node dies anyway, the guard makes the database read-only.
 func TestNodeHoldsLockOnFullDisk(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, "locked, disk full")

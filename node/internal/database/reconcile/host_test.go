@@ -62,7 +62,7 @@ func (w *world) application(n *node, page int, header, ends bool) bool {
 func (w *world) disconnect(n *node) bool {
 	p := n.app
 	n.app = nothing
-	// lsnode, its watchdog process or a reader still has the files open, so the WAL stays.
+	// lsnode, its guard process or a reader still has the files open, so the WAL stays.
 	if n.up && n.open.file == p.file || n.guard && n.guarded.file == p.file || n.reader.wal == p.wal {
 		return true
 	}

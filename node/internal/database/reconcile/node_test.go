@@ -10,7 +10,7 @@ const (
 	primary
 )
 
-// record models the metadata that lsnode stores on disk about a database file.
+// record models the state record, which is the metadata that lsnode stores durably about a database file.
 type record struct {
 	file       int   // index in world.files of the database file that this metadata describes
 	maybeDirty bool  // applications may have written to the file

@@ -43,8 +43,8 @@ type Observation struct {
 	// Unless MaybeDirty is set, the main file itself must have the mark. A mark in the WAL could be left over
 	// from a file that was overwritten.
 	Fenced bool
-	// MaybeDirty is set if this node's stored metadata about the file says that applications may have written
-	// to it.
+	// MaybeDirty is set if the state record says that applications may have written to the file. The state
+	// record is the metadata that this node stores about the file.
 	MaybeDirty bool
 	// MatchesRecord is set if the state record (the metadata that this node stores about the file) refers to
 	// this very file, and not to an earlier one at the same path.

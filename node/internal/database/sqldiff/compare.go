@@ -41,7 +41,8 @@ type Report struct {
 // changes made only in the current database do not count.
 type Table struct {
 	Name string
-	// Kept counts the rows that exist in the quarantined copy but not in the current database.
+	// Kept counts the rows that exist in the quarantined copy but not in the current database. If the common
+	// ancestor of the two is known, rows that are unchanged in the quarantined copy do not count.
 	Kept    int64
 	Now     int64 // rows only in the current database
 	Changed int64

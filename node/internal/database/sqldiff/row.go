@@ -7,8 +7,9 @@ import (
 )
 
 // decide handles one row that was changed in the quarantined copy. It generates a statement that reapplies the
-// change, or a comment if the change conflicts with the current database. It generates nothing if the current
-// database already has the change.
+// change. If that is unsafe, for example because the current database has also changed the row, it generates a
+// comment instead. It generates nothing if the current database already has the change. Rows beyond
+// Options.Limit are only counted.
 //
 // The arguments are the row's versions in the quarantined copy (kept), in the current database (now), and in
 // their last common state (was). A version is nil if the row does not exist there.
@@ -113,7 +114,8 @@ func (t *tableDiff) row(key []any) reference {
 	return reference{folded(t.stats.Name), literal(key[0])}
 }
 
-// parents returns the rows that the given row references through single-column foreign keys.
+// parents returns the rows that the given row references through foreign keys. It considers only single-column
+// foreign keys that refer to a primary key.
 func (t *tableDiff) parents(row []any) (all []reference) {
 	for i, c := range t.columns {
 		if parent := t.foreignKeys[folded(c)]; parent != "" && row != nil && row[i] != nil {
