@@ -16,7 +16,7 @@ import (
 // Conn is a SQLite connection. It never checkpoints automatically and never deletes the WAL. It is not safe
 // for concurrent use.
 type Conn struct {
-	db      *DB                 // nil for the temporary connection that Open uses
+	db      *DB                 // nil for a temporary connection that no DB tracks, such as the one that Open uses
 	c       *sqlite3.SQLiteConn // nil if the Conn was created after DB.StandStill, which forbids new SQLite connections
 	reading bool                // a transaction started by BeginRead is open
 	walOpen bool                // SQLite has opened the WAL, which it does on the first read
