@@ -31,8 +31,8 @@ type Log struct {
 	// log.
 	write struct {
 		sync.Mutex
-		// buf is a reused buffer that combines two entries into one write: a marker of how far the log is
-		// durable, and the entry being appended.
+		// buf is a reused buffer that combines two log frames into one write. The first is a mark frame, which
+		// records how far the log is durable. The second is the frame being appended.
 		buf []byte
 		// mark is the value of the last durability marker written. Such a marker is a log entry that tells
 		// crash recovery how far the log had been synced.
@@ -54,8 +54,8 @@ type Log struct {
 		failed  error
 		dirty   map[string]struct{}       // databases with changes that are not durable yet
 		streams map[string]format.Partial // partly written transactions, by database
-		// notify holds the channels that Notify has returned, by database. Each is closed when that database's
-		// log is next appended to, rewound or restarted.
+		// notify holds the channels that Notify has returned, by database. Each is closed when a transaction of
+		// that database is next appended, or when [Log.Void] or [Log.Base] discards its transactions.
 		notify  map[string]chan struct{}
 		tails   map[*Tail]struct{}
 		writers map[string]*sync.Mutex // serializes appends per database

@@ -134,7 +134,7 @@ func (m *model) step(t *testing.T, name string) string {
 }
 
 // append appends a transaction of n pages, using a randomly chosen append method. If n is 0, it appends an
-// entry that only starts a new epoch.
+// epoch record, which starts a new epoch without changing any page.
 func (m *model) append(t *testing.T, name string, n int) {
 	l := m.timeline(name)
 	x := txn(m.rnd, name, l.last(), n)

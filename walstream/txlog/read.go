@@ -18,8 +18,8 @@ import (
 // Large transactions are read lazily and are valid only during their iteration. Transactions that fit in one
 // log record may be retained.
 //
-// Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnLine] if a
-// transaction that it has already yielded is discarded. Otherwise it continues, and also yields any
+// Rewinding the log with [Log.Void] during the loop is safe. The loop fails with [ErrNotOnLine] if the log is
+// rewound to before the position that the loop has reached. Otherwise it continues, and also yields any
 // transactions that have replaced the discarded ones.
 //
 // The loop ends at the first error, such as:
@@ -153,8 +153,8 @@ type view struct {
 	asm      assembler
 }
 
-// newViewLocked returns a reader's snapshot of one database's log, from the given location to the end. The
-// segment files in that range stay open until the snapshot is closed.
+// newViewLocked returns a view through which a reader sees one database's log, from the given location to its
+// current end. The segment files in that range stay open until the view is closed.
 func (l *Log) newViewLocked(st *index.State, from format.Location) *view {
 	v := &view{log: l, st: st, timeline: st.Line}
 	for _, s := range l.mu.segs {
@@ -183,7 +183,8 @@ func (v *view) close() {
 	}
 }
 
-// changed reports whether the database's log has been rewound or restarted since the snapshot v was taken.
+// changed reports whether [Log.Void] or [Log.Base] has discarded transactions of the database since the view v
+// was created.
 func (v *view) changed() bool {
 	v.log.mu.Lock()
 	defer v.log.mu.Unlock()
@@ -193,9 +194,9 @@ func (v *view) changed() bool {
 // walk calls visit for each transaction of db after the given position, until visit returns false. If an error
 // occurs, it calls visit with the error and stops.
 //
-// The log of db may be rewound or restarted meanwhile. walk then looks up the last visited position again and
-// continues from there. If transient is set, buffers are reused and the arguments of visit are valid only
-// during the call.
+// [Log.Void] or [Log.Base] may discard transactions of db meanwhile. walk then looks up the last visited
+// position again and continues from there. If transient is set, buffers are reused and the arguments of visit
+// are valid only during the call.
 func (l *Log) walk(db string, after walstream.Position, transient bool, visit func(*storedTxn, []*segment, error) bool) {
 	for {
 		v, err := l.viewAfter(db, after)
@@ -218,8 +219,8 @@ func (l *Log) walk(db string, after walstream.Position, transient bool, visit fu
 	}
 }
 
-// viewAfter returns a snapshot of the log of db for reading the transactions after the given position. The
-// snapshot may start with earlier transactions. It is nil if the position is the end of the log.
+// viewAfter returns a view of the log for reading the transactions of db after the given position. The view may
+// start with earlier transactions. It is nil if the position is the end of that database's log.
 func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -241,9 +242,9 @@ func (l *Log) viewAfter(db string, after walstream.Position) (*view, error) {
 	return l.newViewLocked(st, from), nil
 }
 
-// walk calls visit for each transaction in the snapshot v after the given position, and returns the position
-// reached. The boolean result is true if the database's log was rewound or restarted after v was taken. The
-// caller must then resume with a new snapshot.
+// walk calls visit for each transaction in the view after the given position, and returns the position reached.
+// The boolean result is true if [Log.Void] or [Log.Base] has discarded transactions of the database since the
+// view was created. The caller must then resume with a new view.
 func (v *view) walk(after walstream.Position,
 	visit func(*storedTxn, []*segment, error) bool) (walstream.Position, bool, error) {
 	found := false
@@ -276,8 +277,8 @@ func (v *view) walk(after walstream.Position,
 	}
 }
 
-// voidAfter builds, but does not write, the log entry that discards all transactions of db after the given
-// position. The caller holds the database's writer lock.
+// voidAfter builds, but does not write, a void frame: the log entry that discards all transactions of db after
+// the given position. The caller holds the database's writer lock.
 func (l *Log) voidAfter(db string, after walstream.Position) (*format.Void, error) {
 	var from format.Location
 	var failed error

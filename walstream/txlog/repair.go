@@ -105,9 +105,9 @@ func (r *recovery) remove(i int) error {
 // durableBeyond searches a segment file for proof that the log had been synced past the given location. Damage
 // at that location is then real corruption, not an interrupted write.
 //
-// One proof is a durability marker, written after a sync, that names a later location. The search for markers
-// starts at the given file offset. The other proof is the footer of a later segment, because a footer is
-// written only after all preceding data is durable.
+// A mark frame records how far the log was durable, so one proof is a mark frame that names a later location.
+// The search for mark frames starts at the given file offset. The other proof is the footer of a later segment,
+// because a footer is written only after all preceding data is durable.
 func (r *recovery) durableBeyond(f *segmentFile, from int64, at format.Location) (bool, error) {
 	const chunk = 1 << 20
 	if f.no > at.Seg && f.size >= format.HeadSize+format.FooterTail {

@@ -46,8 +46,7 @@ func (l *Log) Trim(keep func(db string) walstream.Position, maxBytes int64) ([]D
 	return out, nil
 }
 
-// Exceeds reports whether the log is larger than maxBytes and has a segment that [Log.Trim] could delete to
-// meet that limit.
+// Exceeds reports whether the log is larger than maxBytes and [Log.Trim] could delete its oldest segment file.
 func (l *Log) Exceeds(maxBytes int64) bool {
 	oldest, next, size, err := l.oldest()
 	if err != nil || oldest == nil {
@@ -98,8 +97,8 @@ func (l *Log) trimOne(keep func(string) walstream.Position, maxBytes int64, drop
 	if !early && !l.canDropBefore(next.no, roster, kept) {
 		return false, nil
 	}
-	// Each segment starts with a list of the databases' positions. Once the oldest segment is deleted, recovery
-	// depends on the list in the second segment, so make that list durable first.
+	// Each segment starts with a roster, which lists the databases' positions. Once the oldest segment is
+	// deleted, recovery depends on the roster of the second segment, so make that roster durable first.
 	if err := l.Sync(context.Background()); err != nil {
 		return false, err
 	}

@@ -62,8 +62,9 @@ func (l *Log) writeAt(s *segment, b []byte, end int64) error {
 	return err
 }
 
-// writeMark appends a marker that says how far the log is durable, unless the last marker is up to date. This
-// speeds up the next Open, which need not flush that part to disk again. The caller holds l.write.
+// writeMark appends a mark frame, which records how far the log is durable. It does nothing if the last mark
+// frame is up to date. The frame speeds up the next Open, which need not rewrite the durable part. The caller
+// holds l.write.
 func (l *Log) writeMark() error {
 	l.mu.Lock()
 	err, tail, durable := l.mu.failed, l.tailLocked(), l.mu.durable
