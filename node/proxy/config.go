@@ -65,8 +65,9 @@ type Rules struct {
 	// application regardless of method, and the responses carry no database positions (no Lsnode-Bookmark
 	// header or cookie). Default none.
 	Passthrough []string
-	// Wait is how long a read waits for the local replica to receive the commits that the client has already
-	// seen. After that, the read is forwarded to the primary. Default 250ms; negative disables waiting.
+	// Wait is how long a read waits for the local replica to reach the client's bookmark, which identifies the
+	// commits that the client has already seen. After that, the read is forwarded to the primary. Default
+	// 250ms; negative disables waiting.
 	Wait time.Duration
 	// Hold is how long a request is held and retried while no application can handle it. Default 10s; negative
 	// disables holding.

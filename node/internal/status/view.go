@@ -132,8 +132,8 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node has yet to warn that its guard process was too slow to block
-// writes. That may have happened while the node was down.
+// lateGuardUnreported reports whether the node has yet to warn that its guard process was late in fencing the
+// databases (making them read-only). That may have happened while the node was down.
 //
 // If the stored events do not reach back to the incident, it assumes that the warning was issued.
 func (v view) lateGuardUnreported(stored []events.Event) bool {

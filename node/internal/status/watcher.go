@@ -18,7 +18,7 @@ type Watcher struct {
 	Cluster   *cluster.Cluster
 	Archives  *archiving.Archives
 	Events    *events.Log
-	Guard     func() api.Guard              // returns the status of this node's watchdog process
+	Guard     func() api.Guard              // returns the status of this node's guard process
 	OnPrimary func(id string, epoch uint64) // called when a new primary is observed
 }
 
@@ -70,8 +70,8 @@ func (w *Watcher) observe(now time.Time, was *view) view {
 	return v
 }
 
-// caughtUp reports whether Raft has replayed its log since this node started, so that the replicated state is
-// up to date.
+// caughtUp reports whether this node's copy of the Raft state has caught up with the cluster since the node
+// started. It returns false while Raft is still replaying its log.
 func (w *Watcher) caughtUp() bool {
 	_, current := w.Cluster.Current()
 	return current && w.Cluster.Raft.CaughtUp()
