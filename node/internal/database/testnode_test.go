@@ -279,7 +279,7 @@ func (s *testNode) quarantineEntry() (quarantine.Entry, string) {
 	return entries[0], copies[0]
 }
 
-// wantRecord checks how the node's state file describes the database file. The want argument is one of:
+// wantRecord checks how the node's state record describes the database file. The want argument is one of:
 //   - "open": applications may have written to the file
 //   - "a copy": the file is a clean replica
 //   - "of no use": the file awaits repair
@@ -318,8 +318,8 @@ func (s *testNode) settle(line state.Line, candidate bool) (repair bool, err err
 	return s.d.Settle(s.t.Context(), line)
 }
 
-// timelineOf returns a cluster history that starts with epoch 1. Each argument adds the next epoch, which
-// starts at that position.
+// timelineOf returns a timeline, the cluster's sequence of epochs, that starts with epoch 1. Each argument adds
+// the next epoch, which starts at that position.
 func timelineOf(starts ...walstream.Position) state.Line {
 	line := state.Line{Terms: []state.Term{{Epoch: 1, Node: "n1", Start: map[string]state.Position{"app": {}}}}}
 	for i, start := range starts {

@@ -54,8 +54,9 @@ type Registry struct {
 	folders []string // guarded by mu; directories visited by the last scan
 	// True if saving newly discovered database paths to disk failed and must be retried. Guarded by mu.
 	unsaved bool
-	// Notified when a database is configured, registered or discovered, or is removed by [Registry.Forget].
-	// Also notified when a directory scan finds that a database file has disappeared or returned.
+	// Notified when a database is registered or discovered, is added by [Registry.Declare], or is removed by
+	// [Registry.Forget]. Also notified when a directory scan finds that a database file has disappeared or
+	// returned.
 	changed notify.Notifier
 }
 
@@ -324,8 +325,8 @@ func (r *Registry) Forget(name string) error {
 }
 
 // Changed returns a channel that signals when to list the databases again. It is closed when a database is
-// configured, registered or discovered on this node, or is removed by [Registry.Forget]. It is also closed when
-// a database's file disappears from the watched directory or returns to it.
+// registered or discovered on this node, is added by [Registry.Declare], or is removed by [Registry.Forget]. It
+// is also closed when a database's file disappears from the watched directory or returns to it.
 func (r *Registry) Changed() <-chan struct{} {
 	return r.changed.Next()
 }

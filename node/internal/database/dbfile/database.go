@@ -74,9 +74,11 @@ type Shared struct {
 // checkpoint together after a failover and slow it down.
 const idleStagger = 10 * time.Millisecond
 
-// Database is the local state of one database: its file, its table of page checksums, and the metadata that
-// this node stores about the file. Only one role (follower or primary) drives it at a time, but other
-// goroutines may take snapshots concurrently.
+// Database is the local state of one database: its file, its table of page checksums, and its state record. The
+// state record is the metadata that this node stores about the file.
+//
+// Only one role (follower or primary) drives a Database at a time, but other goroutines may take snapshots
+// concurrently.
 type Database struct {
 	*Shared
 	Name, Path string
@@ -300,7 +302,7 @@ func (d *Database) IsOpen() bool {
 	return d.opened != nil
 }
 
-// AppliedPath returns the path of the file in which this node records the database's applied position and
+// AppliedPath returns the path of the state record. This node stores the database's applied position there, and
 // whether applications may have written to the database.
 func (d *Database) AppliedPath() string { return filepath.Join(d.Dir, "applied") }
 
@@ -379,11 +381,11 @@ func (d *Database) openAndFence(ctx context.Context) error {
 	return d.fenceOpenFile(ctx)
 }
 
-// CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten or
-// replaced the file.
+// CloseDisplaced makes a primary's database read-only and closes it, after another program has overwritten the
+// file.
 //
-// If the open files are no longer usable or cannot be made read-only, it leaves them open and returns nil. A
-// later [Database.Fence] needs them to lock out applications that are still connected.
+// If the open files were removed or replaced, are unusable, or cannot be made read-only, it leaves them open
+// and returns nil. A later [Database.Fence] needs them to lock out applications that are still connected.
 func (d *Database) CloseDisplaced(ctx context.Context) error {
 	if !d.IsOpen() || d.checkPath() != nil || d.fenceWithin(ctx, replacedFenceTimeout) != nil {
 		return nil //nolint:nilerr // Fence retries and reports
@@ -407,9 +409,9 @@ func (d *Database) fenceWithin(ctx context.Context, limit time.Duration) error {
 	return err
 }
 
-// fenceOpenFile makes an open database read-only, by taking its write lock and setting the read-only flag in
-// the database header. If the file system has become read-only, the lock alone suffices: the flag cannot be
-// written, but applications cannot write either.
+// fenceOpenFile makes an open database read-only. It takes the write lock and writes the fence mark, a
+// read-only flag in the database header. If the file system has become read-only, the lock alone suffices: the
+// mark cannot be written, but applications cannot write either.
 func (d *Database) fenceOpenFile(ctx context.Context) error {
 	open := !d.Replica.Fenced()
 	if err := d.Replica.Fence(ctx); err != nil && !(d.Replica.Fenced() && errors.Is(err, unix.EROFS)) {

@@ -132,8 +132,8 @@ const prefetchChunks = 3
 // took.
 func AtHalfSpeed(ctx context.Context, took time.Duration) { backoff.Wait(ctx, took) }
 
-// mustBeFenced reports whether the read-only flag in the database header is expected to be set, as it is on a
-// replica.
+// mustBeFenced reports whether the database is expected to carry the fence mark, as a replica does. The fence
+// mark is a read-only flag in the database header.
 func (d *Database) mustBeFenced() bool {
 	d.content.Lock()
 	defer d.content.Unlock()

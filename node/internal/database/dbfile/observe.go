@@ -85,8 +85,8 @@ func (d *Database) observe(ctx context.Context, q *settleRequest) (s observation
 	return s, err
 }
 
-// matchesRecord reports whether this node's stored metadata for the database describes the file that is now at
-// d.Path, rather than an earlier file.
+// matchesRecord reports whether the state record describes the file that is now at d.Path, rather than an
+// earlier file. The state record is this node's stored metadata for the database.
 func (d *Database) matchesRecord() bool {
 	r, err := d.record()
 	return err == nil && r.Mine
@@ -284,9 +284,9 @@ func (d *Database) compareWithLog(ctx context.Context, s *observation, known boo
 	return nil
 }
 
-// mismatchedPages compares a sample of the main file's pages with their stored checksums, and returns the pages
-// that differ. The pages argument is the approximate sample size. The stored checksums must describe the
-// database's current content.
+// mismatchedPages compares a sample of the main file's pages with their stored checksums, and returns pages
+// that differ, up to a fixed limit. The pages argument is the approximate sample size. The stored checksums
+// must describe the database's current content.
 func (d *Database) mismatchedPages(ctx context.Context, pages uint32) ([]uint32, error) {
 	header, err := d.File.Header(ctx)
 	if err != nil {
@@ -366,8 +366,8 @@ func (d *Database) loggedHeader() (h sqlitefile.DBHeader, err error) {
 	return h, nil
 }
 
-// LastOnTimeline returns the newest position in the database's log that is also in the cluster's history, which
-// the line argument describes.
+// LastOnTimeline returns the newest position in the database's log that is also on the given timeline. A
+// timeline is the cluster's history of epochs.
 func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
