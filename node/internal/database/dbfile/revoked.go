@@ -182,8 +182,8 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Tell the guard (the node's watchdog process) that the database is no longer writable. Otherwise the guard
-	// would keep trying to make it read-only, and could kill this node as hung for holding the write lock.
+	// Tell the guard process that the database is no longer writable. Otherwise the guard would keep trying to
+	// make it read-only, and could kill this node as hung for holding the write lock.
 	return d.Guard.Closed(d.Name)
 }
 

@@ -27,8 +27,8 @@ type settleRequest struct {
 }
 
 // Settle turns the database file into a read-only replica that matches the transaction log. The line argument
-// is the cluster's history. Commits that are not in that history, typically after a failover, are moved to the
-// quarantine directory.
+// is the timeline, the cluster's history of epochs. Commits that are not on that timeline, typically after a
+// failover, are moved to the quarantine directory.
 //
 // A true result tells the caller to repair the file page by page. If there is no usable file, the error wraps
 // [ErrAbsent].

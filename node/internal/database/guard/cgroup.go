@@ -19,8 +19,9 @@ type cgroup struct {
 // cgroupPrefix starts the name of each cgroup that a node creates for its guard process.
 const cgroupPrefix = "lsnode-guard-"
 
-// newCgroup creates a cgroup for the node's guard process, next to the node's own cgroup. It also removes
-// unused guard cgroups, which remain when a node is killed.
+// newCgroup creates a cgroup for the node's guard process. It is a sibling of the node's own cgroup, or a child
+// if the node is in the root cgroup. newCgroup also removes unused guard cgroups, which remain when a node is
+// killed.
 func newCgroup() *cgroup {
 	own, root, err := ownCgroup()
 	if err != nil {

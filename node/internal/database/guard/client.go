@@ -27,7 +27,7 @@ const (
 	// minRestartDelay and maxRestartDelay limit the backoff before a dead guard is restarted.
 	minRestartDelay = 50 * time.Millisecond
 	maxRestartDelay = 5 * time.Second
-	// startTimeout limits how long [Client.Await] waits for the guard (the node's watchdog process) to start.
+	// startTimeout limits how long [Client.Await] waits for the node's guard process to start.
 	startTimeout = time.Second
 	// heartbeatTimeout is how long the node's guard process may go without a heartbeat before the node replaces
 	// it.
@@ -53,12 +53,11 @@ type Config struct {
 type Status struct {
 	PID      int  // 0 if no guard is running
 	Alive    bool // the guard has a recent heartbeat
-	Restarts int  // how often the guard (watchdog) process died or failed to start
-	// Err says why the guard (watchdog) process last died or failed to start. It is cleared when a new process
-	// starts.
+	Restarts int  // how often the guard process died or failed to start
+	// Err says why the guard process last died or failed to start. It is cleared when a new process starts.
 	Err string
-	// Late summarizes the times when the guard process failed to block writers before the lease expired. It
-	// includes earlier runs of the node.
+	// Late summarizes the times when the guard process blocked writers so late that another node may already
+	// have been accepting writes. It includes earlier runs of the node.
 	Late Late
 }
 
@@ -77,7 +76,7 @@ type Client struct {
 	tables tableWriter
 	table  table  // The lists of writable databases and voters last written to shared memory. Guarded by mu.
 	status Status // guarded by mu
-	// alarm is the write end of the pipe that wakes the guard (watchdog) process, or nil. Guarded by mu.
+	// alarm is the write end of the pipe that wakes the guard process, or nil. Guarded by mu.
 	alarm *os.File
 }
 
@@ -144,7 +143,7 @@ func (c *Client) Closed(name string) error {
 	return c.updateTable(func(t *table) { t.Databases = t.without(name) })
 }
 
-// Databases returns the databases that are registered with the guard (watchdog) process as possibly writable.
+// Databases returns the databases that are registered with the guard process as possibly writable.
 func (c *Client) Databases() []Database {
 	if c == nil {
 		return nil
@@ -367,7 +366,7 @@ func (c *Client) start(group *cgroup) (*exec.Cmd, *os.File, error) {
 	return cmd, alarm, nil
 }
 
-// shutdown stops the guard (watchdog) process, unless the guard still has to make some databases read-only.
+// shutdown stops the guard process, unless the guard still has to make some databases read-only.
 func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.mu.Lock()
 	open := len(c.table.Databases) > 0 && c.slot.deadline != forever
@@ -393,8 +392,8 @@ func (c *Client) shutdown(cmd *exec.Cmd, alarm *os.File, ended <-chan error) {
 	c.setStatus(func(s *Status) { s.PID = 0 })
 }
 
-// Close releases the memory that the node shares with its guard (watchdog) process. It must be called after Run
-// has returned.
+// Close releases the memory that the node shares with its guard process. It must be called after Run has
+// returned.
 func (c *Client) Close() error {
 	if c == nil {
 		return nil

@@ -17,7 +17,7 @@ import (
 type outcome int
 
 const (
-	// fencedAll means that this watchdog process has durably made each database read-only, or found its file
+	// fencedAll means that the guard process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
 	// fencedByNode means that the node, not its guard process, made one of the databases read-only. Notifying
@@ -169,8 +169,8 @@ func (j *job) await(ctx context.Context) {
 	j.idle()
 }
 
-// tryFence makes one attempt to open the database, take its write lock and set the read-only flag in its
-// header.
+// tryFence makes one attempt to open the database, take its write lock and write the fence mark, a read-only
+// flag in the database header.
 func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	stillBlocked := j.lockKept && !j.fence.Stale()
 	j.lockKept = false

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile names a file in the data directory that counts how often the guard process failed to block writers
-// before the lease expired. The guard writes the file, and the node reads it for its status. See [Late].
+// lateFile names a file in the data directory that counts how often the guard process blocked writers too late.
+// That means after both the lease deadline and the safety margin had passed. The guard writes the file, and the
+// node reads it for its status. See [Late].
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
@@ -29,8 +30,8 @@ type lateRecord struct {
 	Late
 }
 
-// readLate reads from the data directory how often the guard (watchdog) process blocked writers too late. If
-// the file is missing, it returns the zero value.
+// readLate reads from the data directory how often the guard process blocked writers too late. If the file is
+// missing, it returns the zero value.
 func readLate(dataDir string) (Late, error) {
 	path := filepath.Join(dataDir, lateFile)
 	var r lateRecord
@@ -43,9 +44,10 @@ func readLate(dataDir string) (Late, error) {
 	return r.Late, nil
 }
 
-// addLate durably records that the guard process failed to block writers before the lease expired, and by how
-// long it missed. It updates a file of statistics on such incidents. If that file is unreadable, the statistics
-// start over.
+// addLate durably records that the guard process blocked writers too late, and by how long. The delay counts
+// from the end of the safety margin that follows the lease deadline.
+//
+// It updates a file of statistics on such incidents. If that file is unreadable, the statistics start over.
 func addLate(dataDir string, late time.Duration, at time.Time) error {
 	was, _ := readLate(dataDir)
 	r := lateRecord{Version: lateVersion, Late: Late{Count: was.Count + 1, Worst: max(was.Worst, late), Last: at.Round(0)}}

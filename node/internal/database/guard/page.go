@@ -71,7 +71,8 @@ type slot struct {
 	lease, margin time.Duration
 }
 
-// page is the memory that the node shares with its guard process. It is accessed atomically, in 64-bit words.
+// page is the memory file that the node shares with its guard process. Its first 4096 bytes are accessed
+// atomically, in 64-bit words.
 type page struct {
 	file  *os.File
 	data  []byte
@@ -83,7 +84,7 @@ type page struct {
 	number uint64
 }
 
-// newPage creates the memory that the node shares with its guard (watchdog) process, in an anonymous file.
+// newPage creates the memory that the node shares with its guard process, in an anonymous file.
 func newPage() (*page, error) {
 	fd, err := unix.MemfdCreate("lsnode-guard", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -142,8 +143,8 @@ func (p *page) close() error {
 func (p *page) load(i int) uint64     { return atomic.LoadUint64(&p.words[i]) }
 func (p *page) store(i int, v uint64) { atomic.StoreUint64(&p.words[i], v) }
 
-// put writes s to shared memory, where the guard (watchdog) process reads it. The memory has two slots: put
-// writes the inactive one and then makes it current. Only the node calls put, and never concurrently.
+// put writes s to shared memory, where the guard process reads it. The memory has two slots: put writes the
+// inactive one and then makes it current. Only the node calls put, and never concurrently.
 func (p *page) put(s slot) {
 	turn := p.load(wordTurn) + 1
 	at := wordSlots + slotWords*int(turn%2)
@@ -178,8 +179,7 @@ func (p *page) get() slot {
 	}
 }
 
-// fenced returns the highest epoch in which the guard (watchdog) process has started to make databases
-// read-only, or 0.
+// fenced returns the highest epoch in which the guard process has started to make databases read-only, or 0.
 func (p *page) fenced() uint64 { return p.load(wordFenced) }
 
 func (p *page) setFenced(epoch uint64) {

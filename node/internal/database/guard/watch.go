@@ -18,7 +18,7 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// File descriptors that the guard (a node's watchdog process) inherits from its node.
+// File descriptors that the guard process inherits from its node.
 const (
 	fdPage  = 3 // the memory shared with the node
 	fdNode  = 4 // a pidfd of the node
@@ -88,7 +88,7 @@ func Watch(dataDir string, log *slog.Logger) error {
 	return g.watch()
 }
 
-// inherit builds the state of this watchdog process from the file descriptors that its node passed to it.
+// inherit builds the state of the guard process from the file descriptors that its node passed to it.
 func inherit(dataDir string, log *slog.Logger) (*guard, error) {
 	for fd := fdPage; fd <= fdAlarm; fd++ {
 		if _, err := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0); err != nil {
