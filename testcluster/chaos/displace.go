@@ -112,7 +112,7 @@ var (
 				d.node.Args = append(d.node.Args, "--replace")
 			}
 			// Rename the data directory instead of deleting it. lsnode no longer sees it, but the checks at the
-			// end of the run can still find the discarded commits that lsnode saved there.
+			// end of the run can still find the quarantined commits in it.
 			return os.Rename(d.node.DataDir, fmt.Sprintf("%s%s%d", d.node.DataDir, goneInfix, app.Clock()))
 		}}
 )
@@ -310,8 +310,8 @@ func (a *injector) writeForeignCommits(d displacementTarget, path string) error 
 
 // awaitMarkerCommit waits for a new row to reach every node, and returns its key.
 //
-// The caller then injects a fault that removes or replaces a node's database files. When this row reappears on
-// that node, lsnode has repaired the database.
+// The caller then injects a fault that removes or replaces a node's database files. It waits for this row to
+// reappear on that node, as a sign that lsnode has repaired the database.
 func (a *injector) awaitMarkerCommit(d displacementTarget) (row oracle.Key, err error) {
 	path := a.Nodes[0].DB(d.name)
 	before, err := newestCommit(path)

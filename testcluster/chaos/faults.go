@@ -202,8 +202,8 @@ func (a *injector) recordException(n *testcluster.Node, from int64, writes, read
 		Why: why})
 }
 
-// exceptReads exempts node n from the read checks at the end of the run. From the given time until the cluster
-// has recovered, n's replica may be missing, stall or revert to an older state.
+// exceptReads exempts node n from some of the read checks at the end of the run. From the given time until the
+// cluster has recovered, n's replica may be missing, stall or revert to an older state.
 func (a *injector) exceptReads(n *testcluster.Node, from int64, why string) {
 	a.openExceptions = append(a.openExceptions, history.Exception{Node: n.Name, From: from, Reads: true, Why: why})
 }

@@ -118,7 +118,7 @@ func (a *injector) killMajority() error {
 }
 
 // killAll kills lsnode on every host and restarts it after a pause. Half of the time it also kills and restarts
-// the watchdog processes and the writing applications, to simulate a power failure.
+// the guard processes and the writing applications, to simulate a power failure.
 func (a *injector) killAll() error {
 	hosts := a.rng.IntN(2) == 0
 	for _, i := range a.rng.Perm(len(a.Nodes)) {
@@ -190,8 +190,8 @@ func (a *injector) stopApplication() error {
 }
 
 // stopHost suspends all processes on the primary's host except the readers, as if the machine were suspended.
-// After a failover it resumes them in random order. The application may then commit before lsnode or its
-// watchdog process can make the database read-only. lsnode must save such commits in its quarantine directory.
+// After a failover it resumes them in random order. The application may then commit before lsnode or its guard
+// process can make the database read-only. lsnode must save such commits in its quarantine directory.
 func (a *injector) stopHost() error {
 	old, err := a.primary()
 	if err != nil {

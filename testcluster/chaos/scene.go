@@ -246,7 +246,7 @@ func (s *scenario) firstWriters() map[*testcluster.Node]*app.Child {
 
 // awaitWrites waits until an application makes a new commit on any node. After every five seconds without a
 // commit, it restarts nodes that have exited and waits until the followers stream from a primary. Nodes can
-// exit on a busy machine, because lsnode's watchdog process kills an lsnode that appears stalled.
+// exit on a busy machine, because the guard process kills an lsnode that appears stalled.
 func (s *scenario) awaitWrites(ctx context.Context) error {
 	since := app.Clock()
 	for {

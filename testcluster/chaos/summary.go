@@ -19,7 +19,7 @@ type Row struct {
 	Synced  int    `json:"synced"`
 	Lost    int    `json:"lost"` // successful commits that are missing from the final replicas
 	// Excepted counts the lost commits that are expected because of an injected fault. Such a commit was made
-	// on a node that was not primary, while the fault prevented lsnode from blocking writes there.
+	// on a node while the fault could prevent lsnode from blocking writes there.
 	Excepted int `json:"excepted"`
 	// AtLeast counts the saved database files whose number of lost commits is only a lower bound. Such a file
 	// is in quarantine, or lsnode renamed it to make room for a replica.

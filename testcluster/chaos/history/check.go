@@ -35,7 +35,7 @@ const (
 //     made while the test had removed or replaced the database file are exempt.
 //   - Each quarantined file has the number of lost commits that lsnode reports. A number marked as inexact is a
 //     lower bound.
-//   - No replica contains commits from a database file that the test swapped in.
+//   - No replica contains the commits that the test added to a replacement database file.
 //   - Every row in a replica was committed and has the right content.
 //   - No replica contains a local commit that began on one node while another node was accepting writes.
 //   - All replicas of a database are identical, and match the restore from the archive if there is one.
@@ -265,7 +265,7 @@ func (c *checker) checkDeposedWrites(f Copy, recorded map[oracle.Key]Commit) {
 }
 
 // checkReads reports a reader that failed, read nothing, waited too long, or found its file missing. It also
-// reports a reader that saw the data revert to an older state, unless the node changed epoch or discarded
+// reports a reader that saw the data revert to an older state, unless the node changed epoch or quarantined
 // commits at about that time.
 func (c *checker) checkReads(r Reads) {
 	who := fmt.Sprintf("%s: the %s reader on %s", r.Database, r.Client, r.Node)

@@ -70,7 +70,7 @@ type Displacement struct {
 // Epoch records an event that allows a node's replica to go back to older data. The event is a new epoch or, if
 // Kept is set, a quarantine of lost commits. It happened between the times After and By.
 //
-// A node can quarantine commits without an epoch change. That happens if it wins an election but is deposed
+// A node can quarantine commits without an epoch change. For example, it may win an election but be deposed
 // before it opens the database for writes.
 type Epoch struct {
 	Node     string `json:"node"`

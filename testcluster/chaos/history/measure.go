@@ -17,15 +17,15 @@ type Figures struct {
 	// Lost counts the commits that succeeded but are missing from the database at the end of the run, for
 	// example because of a failover.
 	Lost int `json:"lost"`
-	// Excepted counts the lost commits that were made during an [Exception]. In such a period, an injected
-	// fault left a node writable although it was not primary.
+	// Excepted counts the lost commits that were made on a node while an [Exception] exempted its writes from
+	// the checks. In such a period, an injected fault can leave the node writable although it is not primary.
 	Excepted int `json:"excepted"`
 	// The AtLeast field counts the saved database files whose number of lost commits is only a lower bound.
 	// Such a file is in quarantine, or lsnode renamed it to make room for a replica.
 	AtLeast  int `json:"at_least"`
 	Restarts int `json:"restarts"` // restarts of nodes that exited unexpectedly
-	// Failovers holds the duration of each failover: the time from the fault to the first local commit on a
-	// node other than the old primary.
+	// Failovers holds one duration for each injected fault that required a failover. It is the time from the
+	// fault to the first local commit on a node other than the old primary.
 	Failovers []time.Duration `json:"failovers"`
 	Unwritten time.Duration   `json:"unwritten"` // longest time between two consecutive commits
 	// Reads is the number of reads of replicas. Reads of the baseline database, which runs without lsnode, do
@@ -119,8 +119,8 @@ func (h *History) longestGap(r Reads) (longest time.Duration) {
 	return longest
 }
 
-// readsExcepted reports whether an injected fault excuses stalled or incorrect reads on the reader's node at
-// any time in the given period (see [Exception]).
+// readsExcepted reports whether an [Exception] covers reads on the reader's node at any time in the given
+// period. The node's replica may then be missing, stall or revert to an older state.
 func (h *History) readsExcepted(r Reads, from, until int64) bool {
 	return slices.ContainsFunc(h.Exceptions, func(x Exception) bool {
 		return x.Node == r.Node && x.Reads && x.From <= until && from <= x.Until
