@@ -137,8 +137,8 @@ func TestFailoverWithoutArchiveServer(t *testing.T) {
 }
 
 // TestArchiveServerAwayLongerThanTheLog checks that archiving resumes after a long S3 outage. The outage lasts
-// until the node's commit log exceeds --log-bytes and drops commits that are not yet archived. The test then
-// uses a dropped commit as the target of "restore --or-before". The result must be the last state archived
+// until the node's transaction log exceeds --log-bytes and drops commits that are not yet archived. The test
+// then uses a dropped commit as the target of "restore --or-before". The result must be the last state archived
 // before the outage.
 func TestArchiveServerAwayLongerThanTheLog(t *testing.T) {
 	t.Parallel()

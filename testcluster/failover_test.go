@@ -149,7 +149,7 @@ func TestPrimaryLost(t *testing.T) {
 }
 
 // quarantined returns how many commits the nodes report as quarantined, that is, lost in a failover and saved
-// in a separate directory. If exact is false, the number is only a lower bound.
+// in a separate directory. If exact is false, the number is an estimate and usually too low.
 func (w *world) quarantined() (commits int64, exact bool) {
 	w.t.Helper()
 	exact = true

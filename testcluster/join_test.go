@@ -190,7 +190,9 @@ func TestFollowerKilledWhileApplying(t *testing.T) {
 			w.waitMore(r, 3)
 		}
 		w.must(w.StartNode(follower))
-		if w.rng.IntN(3) > 0 { // Usually wait until the node follows. Otherwise the next kill can hit it during startup.
+		// One time in three, skip waiting for the restarted follower, so that the next kill can hit it during
+		// startup.
+		if w.rng.IntN(3) > 0 {
 			_, err := follower.WaitFor(w.ctx, "following", testcluster.IsFollowing)
 			w.must(err)
 		}

@@ -149,7 +149,7 @@ func TestKilledAnywhere(t *testing.T) {
 					w.must(w.ensureRunning(n))
 					w.pause(a.within)
 					if w.rng.IntN(2) == 0 {
-						n.Crash() // Unlike Kill, Crash also kills the node's watchdog process.
+						n.Crash() // Unlike Kill, Crash also kills the node's guard process.
 					} else {
 						n.Kill()
 					}
