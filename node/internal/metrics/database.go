@@ -37,7 +37,7 @@ type Database struct {
 	DamagedPages       Counter // Pages on disk that did not match their checksum, counted at each detection.
 	ServedPages        Counter // Pages read from the file to create or repair other nodes' replicas.
 	ArchiveSegments    Counter // Segments (files of consecutive transactions) written to the archive.
-	ArchiveCompactions Counter // Times that several files of archived transactions were merged.
+	ArchiveCompactions Counter // Times that archive segments (files of consecutive transactions) were merged.
 	ArchiveSnapshots   Counter // snapshots written to the archive
 	ArchiveDeletes     Counter // objects deleted from the archive
 	ArchiveErrors      Counter // archive jobs that failed and will be retried, and detections of damage in the archive

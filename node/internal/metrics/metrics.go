@@ -18,8 +18,8 @@ type Metrics struct {
 	// EarlyDrops counts the unarchived commits that the transaction log has dropped to stay within its size
 	// limit.
 	EarlyDrops prometheus.Counter
-	// LogSync records the duration, in seconds, of each fsync that makes new commits in the node's transaction
-	// log durable.
+	// LogSync records how long it takes, in seconds, to fsync new commits in the node's transaction log. Only
+	// fsyncs of the log's newest segment file are measured.
 	LogSync prometheus.Observer
 	// GuardFences counts the times this node found that the guard (its watchdog process) had made the databases
 	// read-only.

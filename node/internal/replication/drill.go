@@ -23,7 +23,7 @@ const (
 	// caller.
 	drillDelay = 50 * time.Millisecond
 	// drillReadyTimeout is how long the primary waits for the other voters to be able to take over, before it
-	// kills itself to test failover. If they are not ready in time, it rejects the test.
+	// kills itself in a failover drill. If they are not ready in time, it rejects the drill.
 	drillReadyTimeout = 2 * time.Second
 )
 

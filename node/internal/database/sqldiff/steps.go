@@ -135,8 +135,9 @@ func (c *comparison) mayHaveForeignKeys() bool {
 // runPhase runs SQL statements whose order may change, and returns the successful ones in execution order.
 //
 // A statement can violate a UNIQUE constraint until another statement changes the conflicting row. So runPhase
-// retries the failed statements for as long as some of them succeed. If the rest are all updates, it tries
-// deleting and reinserting their rows instead. Statements that still fail become SQL comments.
+// retries the failed statements for as long as some of them succeed. If the rest are all updates that can be
+// split into a delete and an insert, it tries that instead (see swap). Statements that still fail become SQL
+// comments.
 func (t *trial) runPhase(ctx context.Context, steps []*step) (done []*step, err error) {
 	for {
 		var left []*step

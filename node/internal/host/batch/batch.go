@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Group lets concurrent calls to Do share one execution of a slow operation, called a run. Each run serves the
-// callers that arrived since the previous run started. The zero value is ready to use. A Group is safe for
-// concurrent use.
+// Group lets concurrent calls to Do share one execution of a slow operation, called a run. Each run serves one
+// batch: the callers that arrived since the previous run started. The zero value is ready to use. A Group is
+// safe for concurrent use.
 type Group[T any] struct {
 	// Overlap is how long one execution of the work function may last before the next may start alongside it.
 	// If Overlap is zero, executions never overlap.

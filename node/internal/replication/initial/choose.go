@@ -17,7 +17,7 @@ const pollInterval = 20 * time.Millisecond
 
 // Choose selects the given node's files as the initial content of the new databases that are still undecided.
 // The operator names the node by name or ID. Choose waits until those databases are decided, which can make
-// that node primary.
+// that node primary. It skips a database if the node has no data for it and several other hosts do.
 //
 // It does nothing and returns nil if no database is undecided, or if the node is unknown, is down or cannot
 // become primary.

@@ -144,8 +144,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// This node will download the database, so its own file is in the way. A checksum lookup that never finds a
-	// match makes ResolveComparison rename that file.
+	// This node will download the database, so its own file is in the way. Pass a checksum lookup that never
+	// finds a match. ResolveComparison then renames the file, provided that it was compared and has not changed
+	// since.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 

@@ -13,8 +13,8 @@
 //
 // During an election, a node promises the candidate to stop acknowledging commits from earlier epochs. A
 // Responder checks for such a promise last, after waiting for the requested positions and flushing its log. An
-// earlier check could miss a promise made in the meantime. Candidates do not use this package; they obtain the
-// promise through package cluster.
+// earlier check could miss a promise made in the meantime. Candidates obtain the promise through package
+// cluster, not through this package.
 //
 // Earlier lsnode releases use four separate RPCs instead; released.go translates in both directions.
 package quorum
