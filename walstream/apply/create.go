@@ -51,12 +51,12 @@ type CreateOptions struct {
 	StatePath string
 }
 
-// Create creates a new replica: a database of h.PageCount pages that SQLite treats as read-only. Pages that the
-// iterator does not yield are filled with zeros. The file is built under a temporary name, verified against
-// h.Post.Checksum, synced, and atomically moved to path.
+// Create creates a new replica: a database of h.PageCount pages that is fenced, so SQLite treats it as
+// read-only. Pages that the iterator does not yield are filled with zeros. The file is built under a temporary
+// name, verified against h.Post.Checksum, synced, and atomically moved to path.
 //
-// Create replaces only two kinds of file. One is the read-only stand-in from [CreatePlaceholder]. The other is
-// an unlocked zero-length file, which many clients create when they open a database that does not exist yet.
+// Create replaces only two kinds of file. One is the read-only placeholder from [CreatePlaceholder]. The other
+// is an unlocked zero-length file, which many clients create when they open a database that does not exist yet.
 //
 // Errors include [ErrExists], [ErrChecksum], [ErrMalformed], [ErrPageSize] if o.Table has another page size,
 // and those of the iterator, ctx and the file system.

@@ -98,10 +98,10 @@ func (e *EmergencyFence) Release() error {
 	return nil
 }
 
-// Fence makes the database read-only for all SQLite clients by durably committing a read-only flag to page 1.
-// Fence first acquires the write lock if necessary, waiting for an open write transaction until ctx is done. On
-// success the lock is released. The database stays open, which prevents the last client from deleting the WAL
-// on close. Connections to files that were removed or replaced since Open are locked out as well.
+// Fence makes the database read-only for all SQLite clients by durably committing a flag, the fence mark, to
+// page 1. Fence first acquires the write lock if necessary, waiting for an open write transaction until ctx is
+// done. On success the lock is released. The database stays open, which prevents the last client from deleting
+// the WAL on close. Connections to files that were removed or replaced since Open are locked out as well.
 //
 // Fence may be retried after an error. The effect of an error depends on its cause:
 //

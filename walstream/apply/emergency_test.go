@@ -140,7 +140,7 @@ func TestEmergencyFenceOnFullDisk(t *testing.T) {
 }
 
 // An EmergencyFence can block writers temporarily: TryHold takes SQLite's write lock, and Release drops it.
-// While the EmergencyFence holds the lock, Fence can still make the database permanently read-only.
+// While the EmergencyFence holds the lock, Fence can still mark the database as read-only.
 func TestEmergencyFenceHolds(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "a.db")
 	shell(path, "PRAGMA journal_mode=WAL; CREATE TABLE t(a)")

@@ -56,8 +56,8 @@ func (r *Replica) fenceLocked(ctx context.Context, held *sqlitedb.WriteLock) err
 	return err
 }
 
-// markDurablyLocked ensures that page 1 has the flag that makes the database read-only, and that the flag
-// survives a power loss.
+// markDurablyLocked ensures that page 1 has the fence mark, the flag that makes the database read-only. It also
+// ensures that the mark survives a power loss.
 func (r *Replica) markDurablyLocked() error {
 	before := r.apply.w.Header()
 	err := r.markLocked(sqlitefile.MarkFenced)

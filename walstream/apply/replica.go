@@ -108,8 +108,8 @@ const (
 	// StartCrashed means that the previous process recorded no clean shutdown, but the host did not reboot. The
 	// replica may be ahead of its saved position.
 	//
-	// The caller's transaction log has every transaction since the saved position. To recover, merge them and
-	// apply them as one.
+	// To recover, the caller merges all transactions after the saved position into one and applies that. See
+	// [Coalesce].
 	StartCrashed
 	// StartRebooted means that the host went down without a clean shutdown, as in a power loss. The replica may
 	// be ahead of the caller's transaction log, so its content must be verified before replication resumes.
@@ -166,7 +166,8 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	// fenced is true while the Replica holds SQLite's write lock. It is atomic so that Fenced never blocks.
+	// fenced is true while the Replica's WAL writer holds SQLite's write lock. It is atomic so that Fenced
+	// never blocks.
 	fenced atomic.Bool
 
 	apply struct {

@@ -150,8 +150,8 @@ func (r *Replica) writeLocked(ctx context.Context, t *walstream.Txn) error {
 	return nil
 }
 
-// writePageLocked writes one page to the WAL. In page 1 it sets the header flag that makes SQLite treat the
-// database as read-only.
+// writePageLocked writes one page to the WAL. In page 1 it sets the fence mark, the header flag that makes
+// SQLite treat the database as read-only.
 func (r *Replica) writePageLocked(p walstream.Page) error {
 	data := p.Data
 	if p.No == 1 {
