@@ -25,8 +25,8 @@ type Timing struct {
 // lease duration is at most t.Lease, or lan if there is none.
 func (t Timing) Level() lease.Level { return lease.LevelOf(t.Lease) }
 
-// At returns the timing that a node configured with t uses while the cluster is at the given timing level (lan,
-// medium or wan).
+// The At method adapts t to the cluster's timing level: lan, medium or wan. If t.Auto is set, medium and wan
+// replace the lease and Raft timeouts with presets. Otherwise the result is t.
 func (t Timing) At(level lease.Level) Timing {
 	if !t.Auto || level <= lease.LevelLAN {
 		return t

@@ -12,8 +12,8 @@ import (
 	"github.com/lsnode/lsnode/cluster/secure"
 )
 
-// Dial falls back to a node's cached addresses if the given address is dead or belongs to another node. The
-// cache also learns from incoming connections.
+// Dial falls back to a node's cached addresses if the requested address is dead or belongs to another node. The
+// cached addresses include the source IP of that node's last incoming connection.
 func TestFoundWhereItWas(t *testing.T) {
 	token := secure.NewToken()
 	nodes := map[string]*mux.Mux{}

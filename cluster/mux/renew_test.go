@@ -33,8 +33,8 @@ func echoes(conn *mux.Conn) bool {
 	return err == nil
 }
 
-// A connection survives a token rotation. CloseUnaccepted closes it once the token that it was opened with has
-// left the keyring.
+// Switching to a new token does not close existing connections. Once the old token is removed from the keyring,
+// CloseUnaccepted closes the connections that were opened with that token.
 func TestConnectionsOutliveTheChange(t *testing.T) {
 	old, next := secure.NewToken(), secure.NewToken()
 	a, ringA := listenWithKeyring(t, "a", old)

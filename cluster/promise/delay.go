@@ -11,8 +11,8 @@ import (
 type delays struct {
 	deadline time.Duration // the latest lease deadline; zero before the first one and for a sole voter
 	timing   lease.Timing  // duration, margin and renewal interval of the most recently granted lease
-	// The slow field is the longest delay among recent lease renewals. It ignores minor delays, as defined by
-	// [lease.Timing.Slow], and expires after one lease duration without a major one.
+	// The slow field is the longest delay among recent slow lease renewals, as defined by [lease.Timing.Slow].
+	// The value expires one lease duration after the last slow renewal.
 	slow   time.Duration
 	slowAt time.Duration // when the last slow renewal completed
 }
@@ -28,8 +28,8 @@ func (d *delays) pending(now time.Duration, current lease.Timing) (time.Duration
 	return max(now-sent-current.Renewal, 0), true
 }
 
-// recent returns how far behind schedule the worst recent lease renewal was. It returns zero if no renewal
-// within the last lease duration was late enough to count as slow.
+// The recent method returns the longest delay among recent slow lease renewals, as defined by
+// [lease.Timing.Slow]. It returns zero if the last slow renewal was more than one lease duration ago.
 func (d *delays) recent(now time.Duration) time.Duration {
 	if now-d.slowAt > d.timing.Lease {
 		return 0
@@ -44,8 +44,8 @@ func (d *delays) recent(now time.Duration) time.Duration {
 func (k *Keeper) measureLocked(deadline time.Duration, timing lease.Timing) {
 	d, now := &k.delays, clock.Now()
 	switch deadline {
-	// There is no lease now. Keep the previous deadline, so that Stall can determine whether a delayed renewal
-	// was the cause.
+	// There is no lease now. Keep the previous deadline, because [Keeper.Stall] needs it to determine whether a
+	// late renewal cost this primary its lease.
 	case 0:
 		return
 	case lease.Forever:

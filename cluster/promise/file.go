@@ -14,25 +14,25 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// promiseFile names the file in the data directory that stores a minimum epoch. By supporting a candidate for
-// primary, this node promises to reject all epochs below the candidate's.
+// promiseFile names the file in the data directory that stores a minimum epoch. When this node votes for a
+// candidate for primary, it promises to reject all epochs below the candidate's.
 //
-// The promise must be on disk before the node responds, so every failover waits for the write. For speed, the
-// file is updated in place. It has two fixed-length lines, and each update overwrites the older one. A torn
-// write leaves the other line intact.
+// The promise must be on disk before the vote is sent, so every failover waits for the write. For speed, the
+// file is updated in place. Updates alternate between two fixed-length lines, so a torn write leaves one line
+// intact.
 //
-// The file can also store the longest lease that this node may grant. A change to that value is rare, and
-// replaces the whole file.
+// The file can also store a maximum lease duration, so that a restarted node knows how long to wait for old
+// leases to expire. Changing that value is rare, and replaces the whole file.
 const (
 	promiseFile = "promise.json"
 	// promiseVersion is the normal file format: two lines of JSON, each with a checksum. Version 1 had a single
 	// JSON object and no checksum.
 	promiseVersion = 2
-	// raisedVersion is the file format used while this node allows longer leases than it is configured for, as
-	// on a slow network.
+	// raisedVersion is the file format used while this node may grant leases longer than its configured
+	// duration, as on a slow network.
 	//
-	// Older binaries refuse to load this format. They would ignore the longer leases, and could help elect a
-	// new primary too early.
+	// Older binaries refuse to load this format. If they accepted it, they could help elect a new primary
+	// before those leases expire.
 	raisedVersion = 3
 	promiseLine   = 128
 )
@@ -50,8 +50,9 @@ type promise struct {
 	LeaseSum uint32        `json:"leaseSum,omitempty"` // CRC-32 of the lease's decimal digits
 }
 
-// A record is an upper limit on the duration of the leases that this node grants. It is saved so that a
-// restarted node knows how long earlier leases may last. The zero value means that no limit is saved.
+// The record type holds the maximum lease duration that this node may grant to a primary. The maximum is saved
+// to disk, so that a restarted node knows how long to wait for old leases to expire. The zero value means that
+// none is saved.
 type record struct {
 	lease  time.Duration
 	raised bool // true if the lease field is longer than this node's configured lease duration
@@ -78,13 +79,13 @@ type promises struct {
 	// so that a torn write leaves one intact.
 	lines  [2]uint64
 	record record
-	// needsRewrite is set when the lease limit in promise.json may differ from the one in memory, for example
-	// after a failed write. The next save of the limit must then not be skipped.
+	// needsRewrite is set when promise.json may hold a different maximum lease duration than p.record, for
+	// example after a failed write. It forces setRecord to write the file even if the value seems unchanged.
 	needsRewrite bool
 }
 
-// openPromises reads promise.json from the data directory. A missing file is not an error: it means that this
-// node has never supported a candidate for primary.
+// openPromises reads promise.json, the file in dataDir that stores the highest epoch in which this node has
+// voted for a primary. A missing file is not an error: it means that the node has never cast such a vote.
 func openPromises(dataDir string) (*promises, error) {
 	p := &promises{path: filepath.Join(dataDir, promiseFile)}
 	text, err := os.ReadFile(p.path)

@@ -34,36 +34,37 @@ type Keeper struct {
 	// The changed notifier fires when a renewal moves the lease deadline, and on calls such as SetMembers and
 	// Resign. Raft can change its voters without firing it, so detecting that requires polling.
 	changed notify.Notifier
-	// Publish, if set, is called with locks held whenever the lease's deadline changes. Set it before the first
-	// call to SetMembers.
+	// Publish is an optional callback that receives each new lease deadline. It runs with locks held. Set it
+	// before the first call to SetMembers.
 	//
-	// If this node is the only voter, the deadline is [lease.Forever], even after the node stops being primary.
-	// Its databases can safely stay writable, because no other node can take over.
+	// If this node is the only voter, no other node can take over, so the databases can safely stay writable.
+	// The deadline is then [lease.Forever], even after this node steps down.
 	Publish func(epoch uint64, deadline time.Duration)
 	// PublishTiming is an optional callback that receives each new lease deadline, along with the lease's
 	// duration and safety margin. It runs with the Keeper's mutex held. Set it before the first call to
 	// SetMembers.
 	PublishTiming func(epoch uint64, deadline time.Duration, timing lease.Timing)
-	// Delayed is an optional callback that is called when a renewal extends the lease. It receives how far that
-	// renewal ran behind schedule. It runs with the Keeper's mutex held. Set it before the first call to
-	// SetMembers.
+	// Delayed is an optional callback that receives the delay of each renewal that extends the lease. It runs
+	// with the Keeper's mutex held. Set it before the first call to SetMembers.
 	//
-	// It is not called for the first renewal, right after the lease settings change, or in a cluster with one
-	// voter.
+	// It is not called in these cases:
+	//   - for the first renewal
+	//   - right after the lease settings change
+	//   - in a cluster with one voter
 	Delayed func(delay time.Duration)
 
 	mu     sync.Mutex
 	holder *lease.Holder // guarded by mu
-	// The voters callback returns the current Raft voters, including uncommitted changes. It returns false once
-	// this primary's Raft term is over, because the list may then come from a newer leader. The field is
-	// guarded by mu.
+	// The voters callback returns the current Raft voters, including uncommitted changes. Its second result is
+	// false once this primary's Raft term is over, because a newer leader may have changed the voters. Guarded
+	// by mu.
 	voters  func() ([]string, bool)
 	members []string // IDs of the nodes that receive lease renewals; guarded by mu
-	// unheardSince estimates when this node last heard from another voter before becoming primary. It stands in
-	// for the time of last contact until another voter renews the lease. Guarded by mu.
+	// unheardSince is the initial estimate of this node's last contact with another voter. [Keeper.HeardOther]
+	// returns it until another voter grants this primary a lease renewal. Guarded by mu.
 	unheardSince time.Duration
-	// archiveIgnored is set while lease grants from the archive, the third voter of a two-host cluster, must
-	// not count toward the quorum. Guarded by mu.
+	// archiveIgnored excludes the archive, the third voter of a two-host cluster, from the lease's quorum.
+	// [Keeper.Strike] sets it before the primary erases its lease from the archive. Guarded by mu.
 	archiveIgnored bool
 
 	// published is the lease deadline that was last reported to the Publish callbacks. It is valid if
@@ -99,12 +100,12 @@ func NewAdaptiveKeeper(epoch uint64, self string, timing func() lease.Timing, lo
 	}
 }
 
-// SetMembers sets the nodes that receive lease renewals, and a function that returns the current Raft voters.
-// The function must return false once this primary's Raft term is over. The lease then ends permanently.
+// SetMembers sets the nodes that the Keeper asks to renew the lease, and a callback that lists the current Raft
+// voters. The callback's second result must be false once this primary's Raft term is over. The lease then ends
+// permanently.
 //
-// The Keeper calls the function on every lease check, because Raft can switch to a new set of voters at any
-// moment. A cached list would be unsafe: after two membership changes, an old quorum need not overlap a current
-// one.
+// The callback runs on every lease check, because Raft can change its voters at any moment. A cached list would
+// be unsafe: after two membership changes, an old quorum need not overlap a current one.
 func (k *Keeper) SetMembers(voters func() ([]string, bool), all []string) {
 	k.change(func() { k.voters, k.members = voters, all })
 }
@@ -152,8 +153,8 @@ func (k *Keeper) Run(ctx context.Context) {
 
 func (k *Keeper) renewLoop(ctx context.Context, node string) {
 	warned := false
-	// Track the lease duration and renewal interval that the given node last agreed to. A node that grants a
-	// shorter lease than requested must be asked more often.
+	// Track the lease timing that the voter last granted. A shorter lease than requested expires sooner, so
+	// this loop must then send renewal requests more often.
 	granted := k.timing()
 	for {
 		sent, asked := clock.Now(), k.timing()
@@ -214,19 +215,20 @@ func (k *Keeper) HeardOther() time.Duration {
 	return last
 }
 
-// Unheard backdates this node's last contact with the other voters by the given duration, up to one lease
-// duration. A new primary calls it so that an outage that began before its promotion is noticed sooner.
+// The Unheard method backdates this node's last contact with the other voters by length, but at most by one
+// lease duration. A new primary calls it so that silence from before its promotion counts toward detecting an
+// outage.
 func (k *Keeper) Unheard(length time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.unheardSince -= min(length, k.timing().Lease)
 }
 
-// ArchivePromised starts counting the archive toward the quorum for the primary's lease, until [Keeper.Strike]
-// is called.
+// The ArchivePromised method starts counting the archive as a voter for the primary's lease. [Keeper.Strike]
+// undoes this.
 //
-// A two-host cluster simulates a third voter by recording the lease in the archive. After each such write, call
-// the returned function with the new expiry time.
+// In a two-host cluster, the primary can renew its lease by writing to the archive. After each renewal there,
+// call the returned function with the new expiry time.
 func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	k.mu.Lock()
 	k.archiveIgnored = false
@@ -240,11 +242,10 @@ func (k *Keeper) ArchivePromised(id string) func(until time.Duration) {
 	}
 }
 
-// Strike stops counting the archive, the third voter of a two-host cluster, toward the lease's quorum. This can
-// shorten or end the lease immediately.
+// The Strike method stops counting the archive, the third voter of a two-host cluster, toward the lease's
+// quorum. This can shorten or end the lease immediately.
 //
-// Call Strike before erasing the lease from the archive, because another node can then use the archive to get
-// elected.
+// Call it before erasing the lease from the archive. Once the lease is erased, the other host can get elected.
 func (k *Keeper) Strike(id string) {
 	k.change(func() {
 		k.archiveIgnored = true
@@ -311,8 +312,8 @@ func (k *Keeper) untilLocked() time.Duration {
 	until := k.holder.Until()
 	deadline := until
 	if k.holder.Sole() {
-		// A sole voter's databases stay writable even after its term has ended, because no other node can become
-		// primary.
+		// If this node is the only voter, no other node can become primary. The databases can therefore stay
+		// writable even after this node steps down.
 		deadline = lease.Forever
 	}
 	if deadline == k.published && k.hasPublished {

@@ -54,8 +54,8 @@ func TestLeaseCountsNewVotersAtOnce(t *testing.T) {
 	}
 }
 
-// A primary's lease ends permanently when Raft moves to a new term, even if voters keep renewing it. By then, a
-// newer leader may have changed the voters and elected another primary.
+// A primary's lease ends permanently when Raft moves to a new term, even if voters keep granting renewals. In
+// the new term, the cluster may already have different voters and another primary.
 func TestLeaseEndsWithItsTerm(t *testing.T) {
 	var past atomic.Bool
 	k := NewKeeper(3, "a", lan, slog.New(slog.DiscardHandler), nil)

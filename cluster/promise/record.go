@@ -21,10 +21,10 @@ func (v *Voter) Record() time.Duration {
 	return v.core.Record()
 }
 
-// Limit caps a requested lease duration at this voter's saved maximum. A restarted voter waits only that long
-// for earlier leases to expire, so a longer lease would be unsafe.
+// The Limit method caps a lease duration at the time that this voter would wait after a restart for old leases
+// to expire. Granting a longer lease would be unsafe.
 //
-// Limit never waits for the disk. A request that is too long makes [Voter.KeepRecord] raise the maximum in the
+// Limit never waits for the disk. If length exceeds the cap, [Voter.KeepRecord] raises the cap in the
 // background.
 func (v *Voter) Limit(length time.Duration) time.Duration {
 	v.mu.Lock()
@@ -36,18 +36,18 @@ func (v *Voter) Limit(length time.Duration) time.Duration {
 	return covered
 }
 
-// KeepRecord adjusts this voter's limit on lease durations to what primaries request, until ctx is done. It
-// never sets the limit below the result of floor().
+// KeepRecord maintains the maximum lease duration that this voter may grant, until ctx is done. The maximum
+// tracks the durations that primaries request, and is at least floor().
 //
-// A higher limit is saved to disk before it takes effect, so that a restarted voter knows how long earlier
-// leases may last.
+// An increase is saved to disk before it takes effect, so that a restarted voter knows how long old leases may
+// last.
 func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logger *slog.Logger) {
 	for failing := false; ; {
 		short := v.recordTooShort.Next()
 		err := v.StoreRecord(floor())
 		if err != nil {
-			// After a failed save, sleep for the full recordInterval. Otherwise every request for a longer
-			// lease would trigger another failing write.
+			// Saving the maximum lease duration failed. Requests for a longer lease normally wake this loop to
+			// save again. Ignore them for one recordInterval, so that they do not each cause a failing write.
 			short = nil
 			if !failing {
 				logger.Warn("this node cannot grant a longer lease until its data directory is writable", "error", err)
@@ -63,10 +63,11 @@ func (v *Voter) KeepRecord(ctx context.Context, floor func() time.Duration, logg
 	}
 }
 
-// StoreRecord recomputes this voter's limit on lease durations and saves it to disk. The limit covers all
-// leases still in use, and is never less than the argument.
+// StoreRecord recomputes and saves the maximum lease duration that this voter may grant. After a restart, the
+// voter waits that long for old leases to expire. The maximum is at least floor, and no unexpired lease is
+// longer.
 //
-// A lower limit takes effect immediately. A higher limit takes effect only once it is saved.
+// A decrease takes effect immediately, an increase only once saved.
 func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.saveMu.Lock()
 	defer v.saveMu.Unlock()
@@ -75,8 +76,9 @@ func (v *Voter) StoreRecord(floor time.Duration) error {
 	v.mu.Unlock()
 	next := record{lease: length, raised: length > v.configured}
 	if !next.raised && length <= lease.LevelLAN.Timing().Lease {
-		// There is no need to save a limit that is within the shortest built-in lease duration. With any
-		// built-in timing, a restarted voter allows at least that long for earlier leases to expire.
+		// The saved lease duration tells a restarted voter how long to wait for old leases to expire. Every
+		// built-in timing already waits at least the lan lease duration, so a value up to that need not be
+		// saved.
 		next = record{}
 	}
 	if err := v.saved.setRecord(next); err != nil {

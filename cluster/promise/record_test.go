@@ -45,8 +45,8 @@ func TestRecordSurvivesRestart(t *testing.T) {
 			if err := v.StoreRecord(wan.Lease); err != nil {
 				t.Fatal(err)
 			}
-			// Support two candidates in turn. Each one overwrites a different line of promise.json, so the
-			// checks below cover both rewritten lines.
+			// Vote in two epochs. Votes are saved alternately to the two lines of promise.json, so this
+			// rewrites both lines before the checks below.
 			for _, epoch := range []uint64{7, 8} {
 				if err := v.Ask(t.Context(), epoch, 0, false); err != nil {
 					t.Fatal(err)

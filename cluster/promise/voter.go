@@ -21,8 +21,9 @@ type Voter struct {
 	// The changed notifier fires when a primary reports that it has stopped writing, or when this node stops
 	// being primary. It wakes the [Voter.Ask] calls that are waiting for a lease to expire.
 	changed notify.Notifier
-	// recordTooShort fires when a requested lease exceeds this voter's limit on lease durations. It wakes a
-	// background goroutine to raise the limit, because that may require a disk write.
+	// recordTooShort fires when a primary requests a longer lease than this voter may grant. It wakes
+	// [Voter.KeepRecord], which raises the maximum lease duration in the background, because the new maximum
+	// may have to be saved to disk first.
 	recordTooShort notify.Notifier
 	configured     time.Duration // the configured lease duration
 
@@ -68,8 +69,9 @@ func (v *Voter) BecomePrimary(epoch uint64) {
 	v.core.BecomePrimary(epoch)
 }
 
-// Deposed records that this node is no longer primary, but that its databases may still be writable. Candidates
-// must then wait for this node's old lease to expire, unless [Voter.Fenced] reports that writes have stopped.
+// The Deposed method records that this node is no longer primary, but that its databases may still be writable.
+// This voter then withholds its vote until the node's old lease expires or [Voter.Fenced] reports that writes
+// have stopped.
 func (v *Voter) Deposed() {
 	v.mu.Lock()
 	v.core.Deposed(clock.Now())
@@ -93,12 +95,12 @@ func (v *Voter) FencedUpTo() uint64 {
 	return v.core.FencedUpTo()
 }
 
-// Ask handles a request from a candidate for primary. It waits until the previous primary has stopped writing
-// or its lease has expired. It then durably promises to reject all epochs below the candidate's. A candidate
-// whose epoch is already ruled out gets ErrPromised.
+// The Ask method handles a vote request from a candidate for primary. It waits until the previous primary has
+// stopped writing or lost its lease. Then it durably promises to reject all epochs below the candidate's. It
+// returns ErrPromised if this voter has already accepted a higher epoch.
 //
-// The argument "newest" is the previous primary's epoch, which identifies the lease to wait for. Set "alone" if
-// this node is the only voter, so that no other node can hold a lease.
+// The parameter "newest" is the previous primary's epoch. Set "alone" if this node is the only voter, in which
+// case no other node can hold a lease.
 func (v *Voter) Ask(ctx context.Context, epoch, newest uint64, alone bool) error {
 	for {
 		changed := v.changed.Next()

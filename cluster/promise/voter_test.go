@@ -66,9 +66,10 @@ func TestPromiseThatCantBeKeptIsNotGiven(t *testing.T) {
 	}
 }
 
-// TestRequestIsHeld checks that a voter delays its response to a candidate while an earlier primary may still
-// write. The voter first waits for a lease that it granted to expire. When the voter is primary itself, it
-// waits until its own databases are fenced.
+// TestRequestIsHeld checks that a voter withholds its vote while an earlier primary may still write. It covers
+// two cases:
+//   - The voter has granted a lease, and waits for that lease to expire.
+//   - The voter is itself primary, and waits until its databases are fenced (read-only).
 func TestRequestIsHeld(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")
@@ -120,8 +121,9 @@ func overwrite(path string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// TestTornPromise checks that the promise file yields either the old or the new epoch after a write that is
-// torn at any byte, and that a version 1 file can be read.
+// TestTornPromise tests promise.json, the file in which a voter stores the highest epoch that it has voted in.
+// After a write that is torn at any byte, the file must yield the old or the new epoch. A version 1 file must
+// also be readable.
 func TestTornPromise(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, promiseFile)

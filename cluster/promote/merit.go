@@ -25,6 +25,6 @@ func (m Merit) Compare(other Merit) int {
 }
 
 // YieldsTo reports whether m's node has a full disk while the other node has free space. This outweighs
-// priority and replication lag when a primary is chosen. If the other node is eligible, even an operator's
+// priority and replication lag when a primary is chosen. If the other node could be primary, even an operator's
 // switchover to m's node is rejected.
 func (m Merit) YieldsTo(other Merit) bool { return m.Full && !other.Full }

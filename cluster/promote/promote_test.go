@@ -30,9 +30,9 @@ func (a Answer) noPromote() Answer                   { a.NoPromote = true; retur
 func (a Answer) priority(n int) Answer               { a.Priority = n; return a }
 func target(p state.Position, from ...string) Target { return Target{Position: p, From: from} }
 
-// line is the timeline, or sequence of epochs, that the tests use. For the database "app", the current epoch 3
-// continues from TXID 10 of epoch 1. Later commits of epoch 1, and all commits of epoch 2, were therefore
-// discarded by a failover.
+// The line variable is the timeline (sequence of epochs) that the tests use. For the database "app", failovers
+// discarded all commits of epoch 2, and those of epoch 1 after TXID 10. The current epoch, 3, starts at that
+// TXID.
 var line = state.Line{Terms: []state.Term{
 	{Epoch: 1, Start: map[string]state.Position{"app": {}, "log": {}}},
 	{Epoch: 2, Start: map[string]state.Position{"app": pos(1, 10), "log": {}}},

@@ -12,10 +12,11 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// Adjust adds or removes the archive as the tie-breaking voter of a two-host cluster, as needed. The primary
-// calls it periodically, with all Raft members and those that are ready to become voters.
+// The Adjust method adds or removes the archive as the tie-breaking voter of a two-host cluster. The primary
+// calls it periodically. The members slice is the Raft configuration, and the ready slice lists the non-voters
+// that can become voters.
 //
-// If Adjust returns true, the caller must leave the voters alone until the next call.
+// If done is true, the caller must not add or remove voters until the next call.
 func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.Member) (done bool, err error) {
 	vote, id := t.member.State().ArchiveVoter(), t.member.ArchiveVoter()
 	hosts := slices.DeleteFunc(member.VotersBut(members, ""), archivevoter.Is)
@@ -28,12 +29,12 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 		case len(hosts) == 1 || allReachable:
 			return true, t.removeArchiveVoter(ctx, id)
 		}
-		// The archive should no longer serve as a tie-breaking voter, but a host is unreachable. Postpone the
-		// removal, because the quorum may depend on the archive.
+		// The archive should be removed from the Raft voters, but a host is unreachable. Postpone the removal,
+		// because the cluster may need the archive's vote for a quorum.
 		return true, nil
 	}
-	// A failed attempt to add or remove the archive's tie-breaking voter can leave its ID in the replicated
-	// state. Delete such a leftover if it is unneeded or unusable.
+	// The archive is not a Raft voter now, but a failed membership change may have left a voter ID for it in
+	// the replicated state. Delete that ID if the archive should not vote, or if this node cannot use the ID.
 	unneeded := len(hosts)+len(ready) != 2
 	if vote.ID != "" && (!wanted || unneeded || t.vote.lost(vote.ID)) {
 		return true, t.deleteArchiveVoter(ctx, vote.ID)
@@ -56,17 +57,17 @@ func (t *ArchiveSession) Adjust(ctx context.Context, members, ready []consensus.
 	return err == nil, nil
 }
 
-// archiveRetryInterval is the delay before retrying to set up the archive as a tie-breaking voter. It also
-// rate-limits the checks that the follower can access that voter's state.
+// archiveRetryInterval is the delay after a failed attempt to make the archive the tie-breaking voter of a
+// two-host cluster. It is also the minimum time between checks of the follower's access to the archive.
 const archiveRetryInterval = 5 * time.Second
 
-// addArchiveVoter gives a two-host cluster a third voter, which is simulated with an object in the archive.
+// addArchiveVoter gives a two-host cluster a third voter. The hosts run that voter's logic themselves, and
+// store its state in the archive.
 //
-// To prove that both hosts use the same archive, the other host modifies the object and this host reads the
-// change back.
+// To prove that both hosts use the same archive, the other host makes a test write and this host reads it back.
 //
-// If the other host is not a voter yet, it becomes one just before the archive does. A cluster should not stay
-// at two voters, because the failure of either would stop it.
+// The other host may still be a non-voter, because a cluster avoids having exactly two voters: either failure
+// would stop it. If so, that host becomes a voter just before the archive does.
 func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, ready []consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, t.member.Patience())
 	defer cancel()
@@ -103,8 +104,9 @@ func (t *ArchiveSession) addArchiveVoter(ctx context.Context, hosts []string, re
 			return err
 		}
 	}
-	// Cut Raft off from the archive while adding the archive as a tie-breaking voter. The change then cannot
-	// commit until both hosts have stored it, so both know about the new voter.
+	// The next membership change makes the archive a Raft voter. Block Raft's requests to the archive
+	// meanwhile, so that the change needs acknowledgements from both hosts to commit. Either host then knows
+	// about the new voter if the other fails.
 	t.vote.muted.Store(true)
 	t.vote.Speak()
 	err = t.voters.Change(ctx, func(ctx context.Context, since uint64) error {
@@ -168,8 +170,8 @@ func (t *ArchiveSession) deleteArchiveVoter(ctx context.Context, id string) erro
 	return nil
 }
 
-// otherHostLostRecord asks the follower whether it has lost access to the archive object that simulates the
-// cluster's third voter. If so, the follower could not take over after the primary fails.
+// otherHostLostRecord asks the follower whether it has lost access to the tie-breaking voter's state, which is
+// stored in the archive. Without that access, the follower cannot take over from a failed primary.
 //
 // It asks at most once per archiveRetryInterval, and only while all hosts are reachable. Without a response, it
 // returns false.

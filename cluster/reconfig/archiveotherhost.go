@@ -7,27 +7,28 @@ import (
 	"github.com/lsnode/lsnode/cluster/member"
 )
 
-// otherHostRequest is sent by the primary of a two-host cluster to the other host. It checks that the other
-// host can use the archive as the third voter.
+// otherHostRequest asks the follower of a two-host cluster whether it can access the tie-breaking voter's
+// state, which is stored in the archive. The primary sends this request.
 type otherHostRequest struct {
 	ID string `json:"id,omitempty"`
-	// Sign asks the receiving host to make a test write to the archive, to prove that it has access.
+	// If the Sign field is true, the receiving host proves its access to the archive by making a test write
+	// with a random ID.
 	Sign bool `json:"sign,omitempty"`
 }
 
 type otherHostResponse struct {
-	// Lost is true if the follower cannot use the archive object that simulates the cluster's third voter. For
-	// example, the object was deleted, or the follower is configured with a different archive.
+	// The Lost field is true if the follower cannot use the tie-breaking voter's state, which is stored in the
+	// archive. For example, the state was deleted, or the follower is configured with a different archive.
 	Lost bool `json:"lost,omitempty"`
 	// Mark identifies a test write that the follower made to the archive. The primary looks for that write in
 	// its own archive, to verify that the two nodes use the same store.
 	Mark string `json:"mark,omitempty"`
 }
 
-// handleOtherHost answers the primary's check that this host can use the archive object that simulates the
-// cluster's third voter.
+// handleOtherHost tells the primary whether this host can access the tie-breaking voter's state, which is
+// stored in the archive.
 //
-// On request, it makes a test write to the object. By reading that write back, the primary verifies that both
+// If r.Sign is set, this host makes a test write there. The primary reads that write back to verify that both
 // hosts use the same archive.
 func (a *ArchiveVoter) handleOtherHost(ctx context.Context, _ string, r otherHostRequest) (otherHostResponse, error) {
 	if !r.Sign {

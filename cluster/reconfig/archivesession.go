@@ -14,8 +14,9 @@ import (
 	"github.com/lsnode/lsnode/cluster/promise"
 )
 
-// releaseDelay is how long a primary keeps its lease recorded in the archive after it last needed the archive
-// for a quorum. It is also the delay before retrying a failed attempt to erase that lease.
+// While its only follower is unreachable, a primary renews its lease by writing to the archive. releaseDelay is
+// the minimum wait after such an outage before the primary erases that lease entry. It is also the delay before
+// retrying a failed erase.
 const releaseDelay = 3 * time.Second
 
 // ArchiveSessionConfig holds the dependencies of an [ArchiveSession], and the epoch and Raft term of the
@@ -28,8 +29,8 @@ type ArchiveSessionConfig struct {
 	Copies Copies
 }
 
-// An ArchiveSession lets the primary of a two-host cluster keep working without its follower, for one term. It
-// uses an object in the archive to simulate a third voter, which it adds and removes as needed.
+// An ArchiveSession lets the primary of a two-host cluster keep working without its follower. It manages a
+// tie-breaking third voter, whose state is stored in the archive. A session lasts for one term as primary.
 //
 // It is safe for concurrent use, except that calls to Adjust must not overlap.
 type ArchiveSession struct {
@@ -42,28 +43,29 @@ type ArchiveSession struct {
 	voters *Voters
 	copies Copies
 
-	// began is set once this node is primary and has every acknowledged commit.
-	//
-	// Each primary replaces the recent commits stored in the archive's voter object with its own. Doing so
-	// before began is set could lose data.
+	// The began flag is set once this node is primary and has every acknowledged commit. The archive may hold
+	// recent commits for the previous primary. Overwriting those commits before the flag is set could lose
+	// data.
 	began atomic.Bool
-	// The demand counter, while positive, makes the primary use the archive for its quorum even if the follower
-	// is reachable. It is raised when the follower is too slow or is about to be removed.
+	// A two-host primary normally relies on the archive's tie-breaking vote only while the follower is
+	// unreachable. A positive demand counter forces the primary to use that vote anyway. The counter is raised
+	// when the follower is too slow or about to be removed.
 	demand atomic.Int32
-	// mayHoldClaim is true while this primary's lease may be stored in the archive, where it stops the other
-	// host from taking over. The flag is set before the lease is written there. claimState.release clears it
-	// after erasing the lease.
+	// mayHoldClaim is true if the archive might contain this primary's lease. In a two-host cluster, a lease
+	// stored there stops the follower from taking over. The flag is set before the lease is written, and
+	// cleared when claimState.release has erased it.
 	mayHoldClaim   atomic.Bool
 	lastAddFailure time.Time // when making the archive a voter last failed; used only by Adjust
-	// lastHostCheck is when Adjust last asked the follower about its access to the archive. Adjust uses it to
-	// rate-limit those requests.
+	// lastHostCheck is the time of Adjust's last check that the follower can still access the archive, as a
+	// failover requires. It rate-limits those checks.
 	lastHostCheck time.Time
 }
 
-// NewSession creates the [ArchiveSession] for one term of this node as primary.
+// NewSession creates the [ArchiveSession] that manages the archive's tie-breaking vote during one term of this
+// node as primary.
 //
-// It stores the session in config.Voters, which needs it for membership changes. Call NewSession before
-// [Voters.Within] enables those changes.
+// It also stores the session in config.Voters, for use in membership changes. Call NewSession first, and then
+// enable membership changes with [Voters.Within].
 func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	t := &ArchiveSession{vote: a, member: a.member, logger: a.logger, epoch: config.Epoch, term: config.Term,
 		keeper: config.Keeper, voters: config.Voters, copies: config.Copies}
@@ -71,36 +73,36 @@ func (a *ArchiveVoter) NewSession(config ArchiveSessionConfig) *ArchiveSession {
 	return t
 }
 
-// Begin records that this node is now primary and has every acknowledged commit. Only from then on may the
-// session replace the previous primary's commits in the archive's voter object.
+// The Begin method records that this node is now primary and has every acknowledged commit. The archive may
+// hold recent commits for the previous primary. This node does not overwrite them until Begin is called.
 func (t *ArchiveSession) Begin() { t.began.Store(true) }
 
-// Holds reports whether this primary's lease may be stored in the archive. In a two-host cluster, the primary
-// stores its lease there to stop an unreachable follower from taking over.
+// The Holds method reports whether the archive might contain this primary's lease. In a two-host cluster, the
+// primary stores its lease there to stop an unreachable follower from taking over.
 func (t *ArchiveSession) Holds() bool { return t.mayHoldClaim.Load() }
 
-// claimState holds the variables of the loop in [ArchiveSession.Keep], which keeps the primary's lease alive
-// while the follower is unreachable.
+// claimState holds the variables of the loop in [ArchiveSession.Keep]. While the follower of a two-host cluster
+// is unreachable, that loop renews the primary's lease by writing to the archive.
 type claimState struct {
 	t *ArchiveSession
-	// v reads and writes the archive object that simulates the cluster's third voter. It is nil if the cluster
-	// has no such voter, or if this node has no access to the object.
+	// v is the client for the cluster's tie-breaking voter, whose state is stored in the archive. It is nil if
+	// the cluster has no such voter, or if this node cannot access that state.
 	v *archivevoter.Voter
-	// The claims flag is true while this primary renews its lease by writing to the archive. Each write counts
-	// as a renewal from a third voter, because it stops the other host from taking over.
+	// In a two-host cluster, a lease stored in the archive stops the follower from taking over, and so counts
+	// as a third voter's grant. The claims field is true while this primary renews its lease that way.
 	claims bool
-	// lastNeeded is when the primary last needed the archive for a quorum, or zero if it never did. The primary
-	// waits at least releaseDelay from then before it erases its lease from the archive.
+	// lastNeeded is the last time that this primary had to renew its lease through the archive instead of the
+	// follower, or zero. The lease stays in the archive for at least releaseDelay after that time.
 	//
-	// If erasing fails, lastNeeded is set to the current time to delay the retry.
+	// A failure to erase the lease resets lastNeeded, to delay the retry.
 	lastNeeded time.Duration
 }
 
-// The Keep method lets the primary of a two-host cluster hold its lease while the follower is unreachable. It
-// runs until ctx is done.
+// The Keep method maintains a two-host primary's lease while the follower is unreachable. It runs until ctx is
+// done.
 //
-// During such an outage, it regularly records the lease in the archive, which stops the follower from taking
-// over. It erases the lease once the follower has caught up.
+// During an outage, Keep regularly writes the lease to the archive, where the follower checks before taking
+// over. Once the follower has caught up, Keep erases that entry and relies on the follower's renewals again.
 func (t *ArchiveSession) Keep(ctx context.Context) {
 	h := &claimState{t: t}
 	silent := t.member.Silence()
@@ -126,10 +128,11 @@ func (t *ArchiveSession) Keep(ctx context.Context) {
 	}
 }
 
-// step runs one iteration of the loop in [ArchiveSession.Keep], and returns how long to sleep before the next.
-// The duration argument is how long the follower has been silent.
+// The step method runs one iteration of [ArchiveSession.Keep], and returns how long to sleep. The parameter
+// "quiet" is the time since the follower last responded.
 //
-// During a long silence, step records the primary's lease in the archive to stop the follower from taking over.
+// After a long silence, step writes the primary's lease to the archive. The follower checks there for a valid
+// lease before taking over.
 func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duration {
 	silent := h.t.member.Silence()
 	needed := quiet >= silent || h.t.demand.Load() > 0
@@ -148,8 +151,8 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 		h.t.mayHoldClaim.Store(true)
 		h.v.Claim(&archivevoter.Claimant{Epoch: h.t.epoch, Held: h.t.heldNow, Renewed: h.t.keeper.ArchivePromised(h.v.ID())})
 		h.t.logger.Info("the archive's vote is needed; holding the lease with the archive", "epoch", h.t.epoch, "silent", quiet)
-		// During promotion, skip the separate write that renews the lease. Raft is about to write to the
-		// archive anyway, and every such write includes a renewal.
+		// Skip the explicit lease renewal while this node is being promoted. The archive is a Raft voter, so
+		// Raft is about to write log entries to it. Each of those writes also renews the lease.
 		if !h.t.began.Load() {
 			return silent / 8
 		}
@@ -167,8 +170,9 @@ func (h *claimState) step(ctx context.Context, quiet time.Duration) time.Duratio
 	return silent / 8
 }
 
-// renew extends this primary's lease by recording it in the archive, which stops the other host from taking
-// over. It skips the write if a concurrent one has already extended the lease.
+// The renew method extends this primary's lease by writing it to the archive. The follower of a two-host
+// cluster checks there for a valid lease before taking over. The write is skipped if a concurrent one has
+// already extended the lease.
 func (h *claimState) renew(ctx context.Context) {
 	begun := clock.Now()
 	ctx, cancel := context.WithTimeout(ctx, h.v.Timing().Lease)
@@ -182,8 +186,9 @@ func (h *claimState) renew(ctx context.Context) {
 	}
 }
 
-// release erases this primary's lease from the archive, which may then vote for the other host. The caller must
-// already have stopped counting the archive toward the lease's quorum.
+// The release method erases this primary's lease from the archive, which allows the other host of a two-host
+// cluster to be elected. The caller must already have stopped relying on the erased lease; see
+// [promise.Keeper.Strike].
 func (h *claimState) release(ctx context.Context) {
 	if h.t.vote.release(ctx, h.v, h.t.epoch) {
 		h.t.mayHoldClaim.Store(false)
@@ -193,27 +198,27 @@ func (h *claimState) release(ctx context.Context) {
 	h.lastNeeded = clock.Now()
 }
 
-// Release tries to remove this primary's lease from the archive voter's record, so that a successor need not
-// wait for the lease to expire. Call it when the primary's term has ended and its databases reject writes.
+// The Release method tries to erase any lease that this primary has stored in the archive, so that a successor
+// need not wait for the lease to expire. Call it when the primary's term has ended and its databases reject
+// writes.
 func (t *ArchiveSession) Release(ctx context.Context) {
 	if v := t.vote.voting(); v != nil && t.mayHoldClaim.Load() {
 		t.vote.release(context.WithoutCancel(ctx), v, t.epoch)
 	}
 }
 
-// Await prepares a two-host cluster for the removal of its follower. The primary will then need the archive as
-// a tie-breaking voter, so Await waits until the lease is recorded there.
+// Await prepares a two-host cluster for the removal of its follower. Afterward, the primary can renew its lease
+// only through the archive, the tie-breaking voter. Await therefore waits for such a renewal to succeed.
 //
-// The caller passes the voters that will remain. Await does nothing if they include another host, or if the
-// cluster has no such tie-breaker.
+// It does nothing if the remaining voters include another host, or if the archive is not a voter.
 func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	id := t.member.ArchiveVoter()
 	if id == "" || slices.ContainsFunc(remaining, func(v string) bool { return v != t.member.Self() && v != id }) {
 		return nil
 	}
 	t.demand.Add(1)
-	// Force lease renewals through the archive only for a limited time, to cover the pending removal of the
-	// follower.
+	// The follower is about to be removed, so the primary must renew its lease through the archive. Withdraw
+	// that demand after ExpectAtMost.
 	time.AfterFunc(ExpectAtMost, func() { t.demand.Add(-1) })
 	if err := t.keeper.AwaitFresh(ctx, id); err != nil {
 		return fmt.Errorf("wait for the archive to hold the lease: %w", err)
@@ -221,8 +226,8 @@ func (t *ArchiveSession) Await(ctx context.Context, remaining []string) error {
 	return nil
 }
 
-// heldNow returns the recent commits that are not archived yet. The archive stores them separately, in its role
-// as the third voter of a two-host cluster.
+// heldNow returns the recent commits that regular archiving has not uploaded yet. A two-host cluster stores
+// these commits with the state of its tie-breaking voter.
 //
 // Until this node is primary, heldNow returns nil, which leaves the stored commits unchanged.
 func (t *ArchiveSession) heldNow(old archivevoter.Held) archivevoter.Held {
@@ -239,12 +244,12 @@ func (t *ArchiveSession) othersCaughtUp() bool {
 }
 
 // AwaitNeeded blocks until the primary must make commits durable in the archive because its follower is
-// unreachable. If the follower is merely slow, cancel the second context to use the archive anyway.
+// unreachable. Canceling the "urgent" context forces the same fallback for a follower that is merely slow.
 //
-// On success, the object store's rate limit allows another write, and [ArchiveVoter.Held] knows which commits
-// are already stored.
+// AwaitNeeded also waits until [ArchiveVoter.Held] can list the commits already stored, and until the object
+// store's rate limit allows a write.
 //
-// AwaitNeeded fails if the archive is not available as a tie-breaking voter.
+// It fails if the archive is not available as a tie-breaking voter.
 func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	for wanted := false; ; {
 		switch v := t.vote.voting(); {
@@ -269,11 +274,10 @@ func (t *ArchiveSession) AwaitNeeded(ctx, urgent context.Context) error {
 	}
 }
 
-// The Hold method writes this primary's latest commits to the archive, so that they survive a failover without
-// the follower's help. The write also renews the lease. The result is the set of commits now stored.
+// The Hold method writes this primary's latest commits to the archive, so that they survive a failover even if
+// the follower lacks them. The same write renews the primary's lease. Hold returns the commits now stored.
 //
-// Before writing, Hold may show the callback the commits that are already stored. The callback returns true to
-// skip the write.
+// Hold may first call enough() with the commits already stored. If that returns true, nothing is written.
 func (t *ArchiveSession) Hold(ctx context.Context, enough func(archivevoter.Held) bool) (archivevoter.Held, error) {
 	v := t.vote.voting()
 	if v == nil {

@@ -20,23 +20,24 @@ import (
 // process: its state is one record in the object store (package archivevoter). Implementations must be safe for
 // concurrent use.
 type Archive interface {
-	// Place returns a string that identifies the configured object store, so that the node notices when the
-	// archive moves. Voting data found at a new location may be outdated, and must not be used.
+	// The Place method returns a string that identifies the configured object store, so that the node notices
+	// when the archive moves. The archive holds the state of a tie-breaking voter. A copy of that state at a
+	// new location may be outdated, and must not be used.
 	Place() string
 	// Open returns the object store that holds the archive voter's record. An error explains why the archive
 	// cannot vote, permanently or for now.
 	Open(ctx context.Context) (archivevoter.Store, error)
-	// Ready returns nil if the archive can become the third voter of a two-host cluster. This node must be
-	// primary, and every database with commits must already be in the archive. As a voter, the archive then has
-	// to store only newer commits.
+	// The Ready method returns nil if the archive can become the tie-breaking voter of a two-host cluster. This
+	// node must be primary, and every database with commits must already be archived. The voter's state then
+	// needs to hold only the commits made since.
 	Ready() error
-	// Held returns the recent commits that are not archived yet. They will replace the argument, which is the
-	// set that the archive now stores in its role as a voter.
+	// The Held method returns the recent commits that regular archiving has not uploaded yet. The caller stores
+	// them with the tie-breaking voter's state, replacing the set passed as "old".
 	//
-	// For each database, the result must end at the same position as the argument or later. Held must not
-	// block.
+	// For each database, the result must not end at an earlier position than that set. Held must not block.
 	Held(old archivevoter.Held) archivevoter.Held
-	// Drop deletes the archive objects that held the state of a former simulated voter with the given ID.
+	// Drop deletes a former tie-breaking voter's state from the archive. The id parameter identifies that
+	// voter.
 	Drop(ctx context.Context, id string) error
 }
 
@@ -59,19 +60,21 @@ type ArchiveVoter struct {
 	config ArchiveConfig
 	logger *slog.Logger
 
-	// The muted flag cuts Raft off from the archive while the archive is being added as a tie-breaking voter.
-	// The change then cannot commit until both hosts have stored it, so both know about the new voter.
+	// The muted flag blocks Raft's requests to the archive while the archive is being added as a tie-breaking
+	// voter. That membership change then needs acknowledgements from both hosts to commit, so both learn of the
+	// new voter.
 	muted atomic.Bool
 
 	mu sync.Mutex
-	// The voter field is the client for the archive object that simulates the cluster's third voter. It is nil
-	// if there is no usable object. Guarded by mu.
+	// The voter field is the client for the cluster's tie-breaking voter, whose state is stored in the archive.
+	// It is nil if this node knows of no such voter, or if the state is lost or in another archive. Guarded by
+	// mu.
 	voter *archivevoter.Voter
-	// The saved field caches this node's voter.json. That file holds the ID, encryption key and location of the
-	// archive object that simulates the cluster's third voter. Guarded by mu.
+	// A two-host cluster stores the state of a tie-breaking voter in the archive. The local file voter.json
+	// holds that voter's ID, encryption key and location. This field caches the file. Guarded by mu.
 	saved archivevoter.Saved
-	// The moved flag is set if this node is now configured with a different archive. It then cannot use the
-	// simulated third voter, whose state is in the old archive. Guarded by mu.
+	// The moved flag is set if this node's configured archive differs from the archive that holds the
+	// tie-breaking voter's state. The node then cannot use that voter. Guarded by mu.
 	moved bool
 	// obstacle is the error that kept this primary from adding the archive as the cluster's third voter, or
 	// nil. Guarded by mu.
@@ -90,8 +93,9 @@ func OpenArchiveVoter(m *member.Member, config ArchiveConfig) (*ArchiveVoter, er
 	return a, nil
 }
 
-// adopt applies the contents of voter.json, and creates a client for the archive object that the file
-// describes. It leaves the client nil if the object is unusable, for example because the archive has moved.
+// The adopt method creates the client for the cluster's tie-breaking voter, whose state is stored in the
+// archive. The argument holds the voter's ID, key and location. The client is nil if the state is unusable, for
+// example because the archive has moved.
 func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -113,8 +117,8 @@ func (a *ArchiveVoter) adopt(saved archivevoter.Saved) {
 	})
 }
 
-// get returns the client for the archive voter with the given ID. It returns nil if this node cannot use that
-// voter's record in the archive.
+// get returns the client for the tie-breaking voter with the given ID. That voter's state is stored in the
+// archive. The result is nil if this node cannot use the state.
 func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -124,8 +128,8 @@ func (a *ArchiveVoter) get(id string) *archivevoter.Voter {
 	return a.voter
 }
 
-// The Speak method connects Raft to the cluster's simulated third voter. Raft's requests to that voter become
-// reads and writes of an object in the archive.
+// The Speak method connects Raft to the tie-breaking voter of a two-host cluster. That voter has no process:
+// Raft's requests to it become reads and writes in the archive.
 //
 // While the cluster has such a voter, Speak also keeps the election timeout long enough for the object store to
 // respond.
@@ -142,8 +146,8 @@ func (a *ArchiveVoter) Speak() {
 	a.member.Raft.Speak(v)
 }
 
-// setObstacle records why the archive could not be added as the cluster's third voter, and logs the error if it
-// has changed. Pass nil to clear it.
+// setObstacle records why this primary could not set up a tie-breaking voter, whose state would be stored in
+// the archive. It logs err if err differs from the previous error. Pass nil to clear the error.
 func (a *ArchiveVoter) setObstacle(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -153,8 +157,8 @@ func (a *ArchiveVoter) setObstacle(err error) {
 	a.obstacle = err
 }
 
-// The voting method returns the client for the archive object that simulates the cluster's third voter. It
-// returns nil if Raft currently has no such voter, or if this node has no access to the object.
+// The voting method returns the client for the cluster's tie-breaking voter, whose state is stored in the
+// archive. It returns nil if Raft currently has no such voter, or if this node cannot access the state.
 func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	if id := a.member.ArchiveVoter(); id != "" {
 		return a.get(id)
@@ -162,8 +166,8 @@ func (a *ArchiveVoter) voting() *archivevoter.Voter {
 	return nil
 }
 
-// The learn method gives this node access to the archive object that simulates the cluster's third voter. It
-// waits for the object's encryption key to arrive through Raft, and saves the key for use after a restart.
+// The learn method gives this node access to the tie-breaking voter's state, which is stored encrypted in the
+// archive. It waits for the encryption key to arrive through Raft, and saves the key for use after a restart.
 //
 // Both hosts must call it before the voter is added to Raft.
 func (a *ArchiveVoter) learn(ctx context.Context, id string) error {
@@ -199,8 +203,9 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 		id := a.member.ArchiveVoter()
 		a.Speak()
 		v := a.get(id)
-		// Read a new voter's object from the archive once, to notice early if it has been deleted or replaced.
-		// After any other error, retry in the next iteration.
+		// The tie-breaking voter's state is stored in the archive. Read it once per voter ID, to notice early
+		// if it was deleted or replaced (ErrLost). If the read fails for another reason, retry in the next
+		// iteration.
 		if v != nil && checked != id {
 			if _, err := v.Read(ctx); err == nil || errors.Is(err, archivevoter.ErrLost) {
 				checked = id
@@ -217,15 +222,15 @@ func (a *ArchiveVoter) Run(ctx context.Context) {
 	}
 }
 
-// maxNumberLag is how far the locally saved version number of the archive's voter object may fall behind, to
-// limit disk writes. A restarted node uses that number to notice if the object was replaced with an older
-// version.
+// The tie-breaking voter's state in the archive has a version number. Each node saves that number locally, to
+// detect a rollback of the state after a restart. To limit disk writes, the local number is updated only when
+// it is maxNumberLag versions behind.
 const maxNumberLag = 100
 
-// persist updates voter.json, the local file that describes the archive object behind the cluster's simulated
-// third voter. It deletes the file once the cluster has removed that voter.
+// persist updates the local file voter.json, or deletes it once the cluster has removed its tie-breaking voter.
 //
-// The file lets a restarted node know if the object was deleted or replaced with an older version.
+// That voter's state is stored in the archive. The file records a recent version number of the state, so that a
+// restarted node can detect a deletion or rollback.
 func (a *ArchiveVoter) persist() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -246,8 +251,8 @@ func (a *ArchiveVoter) persist() error {
 	if errors.Is(status.Err, archivevoter.ErrLost) {
 		next.Lost = true
 	}
-	// Log the loss only if the voter is already part of the Raft configuration. If it is still being added, the
-	// primary reports the failure.
+	// If the tie-breaking voter's state in the archive was lost, log an error. Skip this while that voter is
+	// still being added to Raft, because the primary reports such failures.
 	if next.Lost && a.member.ArchiveVoter() == next.ID {
 		a.logger.Error("the archive is no longer a voter because its record was deleted or replaced with an older version; "+
 			"a new record is created when both hosts are available",
@@ -266,20 +271,20 @@ func (a *ArchiveVoter) persist() error {
 	return nil
 }
 
-// The lost method reports whether this node is unable to use the archive object that simulates the given voter.
-// For example, the object was deleted, or this node is configured with a different archive.
+// The lost method reports whether this node cannot use the given tie-breaking voter, whose state is stored in
+// the archive. For example, the state was deleted, or this node is configured with a different archive.
 func (a *ArchiveVoter) lost(id string) bool {
 	v := a.get(id)
 	return v == nil || errors.Is(v.Status().Err, archivevoter.ErrLost)
 }
 
-// Ask lets a candidate for primary learn which commits the archive stores as the tie-breaking voter of a
-// two-host cluster.
+// The Ask method requests the archive's tie-breaking vote for this node, a candidate for primary in a two-host
+// cluster. The answer reports how far the commits stored with that voter reach.
 //
-// The request also erases any earlier lease recorded in the archive, which may be this node's own. Ask
-// therefore waits for the caller to make the local databases read-only and close the channel argument.
+// The request erases any earlier lease from the archive, possibly this node's own. The local databases must
+// therefore be read-only first, and Ask waits until the caller closes the channel "closed".
 //
-// If the other host is reachable, Ask first waits up to hostResponseWait, because that host's answer makes the
+// If the other host is reachable, Ask also waits up to hostResponseWait, because that host's vote makes the
 // request unnecessary.
 func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 	closed <-chan struct{}) (promote.Answer, error) {
@@ -313,9 +318,9 @@ func (a *ArchiveVoter) Ask(ctx context.Context, id string, term, epoch uint64,
 // that host is reachable. After that, the candidate reads positions from the archive instead.
 const hostResponseWait = 3 * time.Second
 
-// Quiet returns true if the archive shows no sign that the other host is primary or is being elected. It
-// returns false if the archive cannot be read. A host in a two-host cluster calls it before starting an
-// election.
+// In a two-host cluster, the hosts record leases and votes in the archive. The Quiet method returns true if the
+// archive shows no valid lease or ongoing election of the other host. It returns false if the read fails. Call
+// it before starting an election.
 func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -327,10 +332,10 @@ func (a *ArchiveVoter) Quiet(ctx context.Context, id string) bool {
 	return err == nil && !claimed
 }
 
-// Held returns the recent commits that the archive stores as the third voter of a two-host cluster. It reads a
-// local cache, and returns nil if the cache is not from the current Raft term.
+// A two-host cluster stores recent commits in the archive, with the state of its tie-breaking voter. The Held
+// method returns a cached copy of those commits, or nil if the cache is not from the current Raft term.
 //
-// Call it only on the Raft leader, during promotion or while the quorum depends on the archive.
+// Call it only on the Raft leader, during promotion or while the leader relies on that voter.
 func (a *ArchiveVoter) Held() archivevoter.Held {
 	v := a.voting()
 	if v == nil {
@@ -344,7 +349,8 @@ func (a *ArchiveVoter) Held() archivevoter.Held {
 type ArchiveStatus struct {
 	Wanted bool
 	Votes  bool
-	// Needed is true if this node is primary and might currently be relying on the archive for its quorum.
+	// The Needed field is true if this node is primary and might be renewing its lease through the archive
+	// instead of through the other host.
 	Needed bool
 	// Silent is how long requests to the object store have been pending or failing. It is zero if none are.
 	Silent time.Duration
@@ -353,8 +359,9 @@ type ArchiveStatus struct {
 	Err error
 }
 
-// Status reports on the cluster's simulated third voter, whose state is stored in the archive. Pass true if
-// this node is a primary that might be relying on that voter; this affects only [ArchiveStatus.Needed].
+// Status reports on the tie-breaking voter of a two-host cluster. That voter's state is stored in the archive.
+// Pass true if this node is primary and might need that voter to keep its lease. The argument affects only
+// [ArchiveStatus.Needed].
 func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	id := a.member.ArchiveVoter()
 	vote := ArchiveStatus{Wanted: a.member.State().ArchiveVoter().Wanted, Votes: id != "", Needed: id != "" && needed}
@@ -374,8 +381,8 @@ func (a *ArchiveVoter) Status(needed bool) ArchiveStatus {
 	return vote
 }
 
-// errMoved means that this node is now configured with a different archive. The state of the cluster's
-// simulated third voter is still in the old one.
+// A two-host cluster stores the state of a tie-breaking voter in its archive. errMoved means that this node has
+// since been configured with a different archive, and cannot use that state.
 var errMoved = fmt.Errorf("%w: this node's archive has changed since the archive became a voter", archivevoter.ErrLost)
 
 // lazyStore is a store that is opened on first use.
@@ -426,8 +433,8 @@ func (s *lazyStore) Delete(ctx context.Context, keys ...string) error {
 	return opened.Delete(ctx, keys...)
 }
 
-// release erases this node's lease from the archive, which stores the lease in its role as a voter. It reports
-// whether it succeeded. After a failure, the lease eventually expires anyway.
+// The release method erases the lease that this node stored in the archive as primary of a two-host cluster. It
+// returns true on success. After a failure, the lease eventually expires anyway.
 func (a *ArchiveVoter) release(ctx context.Context, v *archivevoter.Voter, epoch uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, v.Timing().Request/2)
 	defer cancel()

@@ -39,11 +39,11 @@ func (vs *Voters) planWitnessVote(members, ready []consensus.Member) (_ []consen
 	return ready, ""
 }
 
-// awaitEligible checks that a member can safely become a voter. The member must have recently renewed the
-// primary's lease, and must have every acknowledged commit.
+// awaitEligible checks that a member can safely become a voter. The member must have recently granted the
+// primary a lease, and must have every acknowledged commit.
 //
-// A witness stores no commits, so it could form a quorum with a lagging voter and lose data. For a witness,
-// awaitEligible therefore waits for the existing voters to catch up.
+// A witness stores no commits. A quorum of the witness and lagging voters could therefore elect a primary that
+// lacks data. To prevent this, awaitEligible waits for the existing voters to catch up.
 func (vs *Voters) awaitEligible(ctx context.Context, id string) error {
 	switch {
 	case !vs.keeper.Fresh(id):

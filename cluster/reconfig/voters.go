@@ -25,9 +25,9 @@ type Copies interface {
 	// CaughtUp reports whether a member may count as a voter: every acknowledged commit is durable on it, and
 	// it keeps up with the shipped commits.
 	CaughtUp(node string) bool
-	// The Expect method makes each sync wait until the given nodes have its commits, in addition to a quorum.
-	// It ignores nodes that are down or far behind. The returned function ends the requirement, and is safe to
-	// call twice.
+	// A sync request normally returns once a quorum has stored all earlier commits. The Expect method makes
+	// syncs also wait for the given nodes, except those that are down or far behind. The returned function ends
+	// this requirement, and is safe to call twice.
 	Expect(nodes []string) (release func())
 }
 
@@ -55,11 +55,12 @@ type Voters struct {
 	// termCtx is canceled when this primary must stop changing the membership. [Voters.Within] sets it.
 	termCtx context.Context
 	mu      sync.Mutex // held during a membership change
-	// The leaving flag is set while this node hands over the primary role. It suspends most automatic voter
-	// changes, which might otherwise turn the successor into a non-voter.
+	// The leaving flag suspends most automatic voter changes while this node hands over the primary role. Such
+	// a change could demote the successor: for example, a cluster with exactly two voters demotes its follower.
 	leaving atomic.Bool
-	// lastCatchUp is when the primary last slowed down its clients so that lagging nodes could catch up and
-	// become voters. It limits how often that happens. Only Run's goroutine uses it.
+	// The primary sometimes delays commit acknowledgements, so that lagging nodes can catch up and become
+	// voters. lastCatchUp is the start time of the last such delay, and is used for rate limiting. Only Run's
+	// goroutine uses it.
 	lastCatchUp time.Time
 }
 
@@ -67,8 +68,8 @@ type Voters struct {
 // the cluster finds the network slow.
 func (vs *Voters) currentTiming() member.Timing { return vs.timing.At(vs.member.Timing().Level()) }
 
-// New returns a [Voters] for one term of a primary. As a side effect, New passes the current members to
-// config.Keeper, which asks them to renew the lease.
+// New returns a [Voters], which manages cluster membership during one term of a primary. New also gives
+// config.Keeper the current member list, so that lease renewal requests go to those members.
 func New(m *member.Member, config Config) *Voters {
 	vs := &Voters{member: m, term: config.Term, keeper: config.Keeper, copies: config.Copies, timing: config.Timing,
 		logger: config.Logger}
@@ -76,8 +77,8 @@ func New(m *member.Member, config Config) *Voters {
 	return vs
 }
 
-// The Within method sets the context that limits how long membership changes are allowed. The caller must
-// cancel it before this node stops being primary.
+// The Within method allows membership changes until ctx is done. The caller must cancel ctx before this node
+// stops being primary.
 func (vs *Voters) Within(ctx context.Context) { vs.termCtx = ctx }
 
 // Done returns a channel that is closed once no more membership changes are allowed.
@@ -90,8 +91,9 @@ func (vs *Voters) Settle() (resume func()) {
 	return vs.mu.Unlock
 }
 
-// Leave suspends most automatic voter changes until the returned function is called. The primary calls it
-// during a switchover, so that the successor is not turned into a non-voter.
+// The Leave method suspends most automatic voter changes during a switchover, until the returned function is
+// called. Such a change could demote the successor: for example, a cluster with exactly two voters demotes its
+// follower.
 func (vs *Voters) Leave() (stay func()) {
 	vs.leaving.Store(true)
 	return func() { vs.leaving.Store(false) }
@@ -159,8 +161,8 @@ func (vs *Voters) Remove(ctx context.Context, id string) error {
 // A new primary must call FinishRemovals before it admits any node.
 func (vs *Voters) FinishRemovals(ctx context.Context) {
 	if !vs.member.IsVoter(vs.member.Self()) {
-		// A primary is always a voter, so the Raft configuration must be unreadable. Continuing would remove
-		// every member.
+		// This node is primary, and therefore a voter. If Raft does not list it as one, reading the Raft
+		// configuration has failed. Stop, because every member would appear to be missing and would be removed.
 		return
 	}
 	members := vs.member.Raft.Configuration()
@@ -180,8 +182,8 @@ func (vs *Voters) FinishRemovals(ctx context.Context) {
 // possible quorum must include a node that has all acknowledged commits. Otherwise the error wraps
 // [member.ErrNotCaughtUp].
 func (vs *Voters) MajorityOf(voters []string) error {
-	// Consider only real hosts, not a tie-breaking voter that is simulated in the archive. That voter cannot
-	// form a quorum alone, so it is enough that the hosts are caught up.
+	// Ignore the tie-breaking voter that two-host clusters keep in the archive. Every quorum also includes a
+	// host, so it is enough to check that the hosts are caught up.
 	voters = slices.DeleteFunc(slices.Clone(voters), archivevoter.Is)
 	have, keepers := 0, vs.member.State().Keepers(voters)
 	var behind []string
@@ -258,8 +260,9 @@ func (vs *Voters) Run(ctx context.Context) {
 	}
 }
 
-// adjust makes the next change to the voters. Two voters are less available than one, so a second voter is
-// added only together with a third, and is demoted when the third is removed.
+// adjust adds ready members as voters, or demotes a voter that should not vote. It avoids having exactly two
+// voters, because the failure of either would stop the cluster. A cluster therefore grows from one voter to
+// three, and shrinks from three to one.
 func (vs *Voters) adjust(ctx context.Context) error {
 	members := vs.member.Raft.Configuration()
 	ready, release := vs.collectReady(ctx, members)
@@ -303,9 +306,9 @@ func (vs *Voters) adjust(ctx context.Context) error {
 
 // collectReady returns the members that can become voters now, because they have every acknowledged commit.
 //
-// Under continuous writes, a member might never get there. collectReady therefore briefly holds back
-// acknowledgements until such members have the commits, or until release is called. This delays clients, so it
-// happens at most once per catchUpInterval.
+// Under continuous writes, a member may always be slightly behind. collectReady therefore makes commit
+// acknowledgements wait briefly for lagging members. Calling the returned function ends that wait. Because
+// clients are delayed, this happens at most once per catchUpInterval.
 func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) (ready []consensus.Member, release func()) {
 	ready, lagging := vs.ready(members)
 	if len(lagging) == 0 || time.Since(vs.lastCatchUp) < catchUpInterval {
@@ -328,11 +331,11 @@ func (vs *Voters) collectReady(ctx context.Context, members []consensus.Member) 
 	return ready, release
 }
 
-// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. Those
-// nodes can then obtain every acknowledged commit even under continuous writes, as a membership change
-// requires.
+// The Expect method makes commit acknowledgements wait for the given nodes, in addition to a quorum. A
+// membership change needs nodes that have every acknowledged commit. Without this wait, continuous writes could
+// keep them slightly behind forever.
 //
-// The requirement ends when release is called, or after [ExpectAtMost], so that a dead node cannot block
+// The wait ends when the returned function is called, or after [ExpectAtMost], so that a dead node cannot block
 // clients for long.
 func (vs *Voters) Expect(nodes []string) (release func()) {
 	end := vs.copies.Expect(nodes)
@@ -348,8 +351,8 @@ const (
 	// voters. catchUpInterval is the minimum time between such waits.
 	catchUpTimeout  = 250 * time.Millisecond
 	catchUpInterval = 2 * time.Second
-	// ExpectAtMost is the timeout for [Voters.Expect], which holds back commit acknowledgements so that lagging
-	// nodes can catch up.
+	// ExpectAtMost limits how long [Voters.Expect] makes commit acknowledgements wait for lagging nodes. The
+	// limit keeps a dead node from blocking clients for long.
 	ExpectAtMost = time.Second
 )
 
@@ -370,11 +373,11 @@ func (vs *Voters) ready(members []consensus.Member) (ready []consensus.Member, o
 	return ready, others
 }
 
-// AddVoter makes a member a voter. The member must have recently renewed the primary's lease, and must have
+// AddVoter makes a member a voter. The member must have recently granted the primary a lease, and must have
 // every acknowledged commit.
 //
-// A witness stores no commits. To add one, enough existing voters must be caught up that every new quorum
-// includes one of them.
+// A witness stores no commits. Adding a witness instead requires that every new quorum include a voter with all
+// acknowledged commits.
 func (vs *Voters) AddVoter(ctx context.Context, m consensus.Member) error {
 	ctx, cancel := context.WithTimeout(ctx, vs.member.Patience())
 	defer cancel()

@@ -8,10 +8,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// missedFile is where a node notes that "lsnode recover" was run on another host, as seen in the archive.
+// A node can learn from the archive that "lsnode recover" was run on another host. missedFile stores the epoch
+// of that recovery.
 //
-// If the command is later run here too, it starts above the epoch in this file. The archive would reject a
-// cluster with a lower epoch.
+// A later recovery on this node starts the cluster at a higher epoch, because the archive would reject a lower
+// one.
 const (
 	missedFile    = "missed-recovery.json"
 	missedVersion = 1

@@ -39,9 +39,10 @@ const (
 type Config struct {
 	DataDir string
 	Token   secure.Token // the configured token; defaults to the one in the data directory
-	// The next three fields support token rotation. Rekeyed, if set, is called when this node switches tokens
-	// or changes which tokens it accepts. CloseIdle, if set, closes idle connections so that they are reopened
-	// with the new token. Restartable lists the protocols whose connections may be closed at any time.
+	// The next three fields support token rotation:
+	//   - Rekeyed, if set, is called when this node switches tokens or changes which tokens it accepts.
+	//   - CloseIdle, if set, closes idle connections so that they are reopened with the new token.
+	//   - Restartable lists the protocols whose connections a rotation may close even while they are in use.
 	Rekeyed     func(tokens []secure.Token)
 	CloseIdle   func()
 	Restartable []string
@@ -56,11 +57,11 @@ type Keys struct {
 	config Config
 	logger *slog.Logger
 	keys   *secure.Keyring // set by Load
-	// The held field caches the saved token rotation state: the last step completed, and which other tokens
-	// this node accepts. After Load, only Run's goroutine uses it.
+	// This field caches the node's saved progress in a token rotation: the last completed rotation step, and
+	// the tokens that peers may authenticate with. After Load, only Run's goroutine uses it.
 	held secure.Held
-	// The given flag is set if this is a new node whose token came from the configuration. The token might be
-	// wrong, so it should not stay in the data directory if the cluster rejects it.
+	// This field is true if Load copied the configured token into a new node's data directory. That token might
+	// be wrong, so the copy should be deleted if the cluster rejects it.
 	given bool
 }
 
@@ -83,8 +84,8 @@ func (k *Keys) Load(create bool) (_ *secure.Keyring, err error) {
 	return k.keys, err
 }
 
-// The Given method reports whether this is a new node whose token came from the configuration. Such a token
-// might be wrong. If the cluster rejects it, the caller should delete it from the data directory.
+// The Given method reports whether Load copied the configured token into a new node's data directory. That
+// token might be wrong. If the cluster rejects it, the caller should delete the copy.
 func (k *Keys) Given() bool { return k.given }
 
 // The Answer method registers a no-op RPC handler. Other nodes call it to test whether this node is new enough
@@ -273,8 +274,8 @@ func (k *Keys) drain(ctx context.Context, serial uint64) {
 		if k.config.CloseIdle != nil {
 			k.config.CloseIdle()
 		}
-		// The grace period is over. Close the Raft, gossip and Config.Restartable connections that still use
-		// the old token; their clients reconnect.
+		// After drainGrace, close the old-token connections whose clients reconnect automatically: Raft, gossip
+		// and the protocols listed in Config.Restartable.
 		if time.Since(began) > drainGrace {
 			k.member.Mux.CloseOutdated(append(slices.Clone(k.config.Restartable), consensus.Protocol, gossip.Protocol)...)
 		}

@@ -12,15 +12,15 @@ import (
 	"github.com/lsnode/lsnode/cluster/state"
 )
 
-// RotateToken replaces the cluster's token with the given one, or with a generated one if the given token is
-// zero. It returns the new key ID once every node uses that token and accepts no other. It may be called on any
-// node.
+// RotateToken replaces the cluster's token with next, or with a generated token if next is zero. It returns the
+// new key ID once every node uses that token and accepts no other. It may be called on any node. If ctx is done
+// first, the rotation continues in the background.
 //
-// If a rotation is already in progress, RotateToken waits for it, provided that the given token is zero or is
-// that rotation's new token. If ctx is done first, the rotation continues in the background.
+// If a rotation is already in progress, RotateToken waits for it. Requesting a different nonzero token at that
+// time fails with [state.ErrRotating].
 //
-// A rotation waits for absent members. If the leave argument is true, it skips the members that do not respond
-// now, and the operator must give them the new token.
+// A rotation normally waits for absent members. Set the parameter "leave" to skip members that do not respond
+// now. The operator must then give them the new token.
 func (k *Keys) RotateToken(ctx context.Context, next secure.Token, leave bool) (keyID string, err error) {
 	to, err := k.beginRotation(ctx, next)
 	if err == nil && leave {

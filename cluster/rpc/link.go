@@ -141,8 +141,9 @@ func (l *link) readLoop() error {
 		l.mu.Lock()
 		call, known := l.calls[f.call]
 		if known && f.kind != kindPart {
-			// Deliver the response while holding the lock. Otherwise another goroutine could close the now idle
-			// connection first, and the caller would resend a request that has already run.
+			// Deliver the response while holding the lock. Otherwise another goroutine could see no pending
+			// calls and close the connection first. The caller would then consider its request lost and resend
+			// it, although it has already run.
 			delete(l.calls, f.call)
 			call.response <- f
 		}

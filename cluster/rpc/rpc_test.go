@@ -276,8 +276,8 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// TestParts checks that parts arrive in order while the method is still running, and that an error ends the
-// stream.
+// TestParts checks streamed RPC responses. The client must receive the values in order, while the server's
+// handler is still running. A handler error must end the stream.
 func TestParts(t *testing.T) {
 	token := secure.NewToken()
 	a, b := newNode(t, token, "a", "127.0.0.1:0"), newNode(t, token, "b", "127.0.0.1:0")

@@ -95,12 +95,12 @@ func (h Held) withFormer(old, next Token) Held {
 	return h
 }
 
-// Take saves one step of a token rotation in a data directory, and returns the new state. The step switches
-// this node from the first given token to the second, which may be the same. The slice lists other tokens to
-// accept from peers.
+// The Take method saves one step of a token rotation in dataDir, and returns the new state. The step replaces
+// the token "old" with the token "use", if they differ. The accept slice lists other tokens that peers may
+// present.
 //
-// The step is marked complete last. After a crash midway through a switch, the node accepts both tokens and
-// repeats the step.
+// The step's serial number is saved last. If the node crashes midway, it accepts both tokens and repeats the
+// step.
 func (h Held) Take(dataDir string, old, use Token, accept []Token, serial uint64) (Held, error) {
 	if !old.Equal(use) {
 		both := h.withFormer(old, use)

@@ -136,7 +136,7 @@ func TestTake(t *testing.T) {
 			t.Errorf("mode of %s: %v, %v", name, st.Mode(), err)
 		}
 	}
-	// After a rotation back to the original token, that token is no longer listed as a former one.
+	// Rotating back to the original token removes it from Held.Former, the list of previously used tokens.
 	if h, err = h.Take(dir, next, old, nil, 4); err != nil || h.WasUsed(old) || !h.WasUsed(next) {
 		t.Errorf("back: %+v, %v", h, err)
 	}

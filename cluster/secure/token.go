@@ -24,8 +24,9 @@ var tokenEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 // Token is a cluster's secret. Compare tokens with [Token.Equal]. The zero value means no token. Printing,
 // logging or marshaling a Token shows only its key ID.
 type Token struct {
-	// secret is a function so that fmt cannot print it. If a Token is an unexported field of another struct,
-	// fmt bypasses its methods and would print the bytes, even behind a pointer.
+	// secret is a function so that fmt cannot print the bytes. When a Token is an unexported field of another
+	// struct, fmt ignores Token's formatting methods. It could then print the contents of a plain array or
+	// pointer.
 	secret func() [secretSize]byte
 }
 

@@ -31,12 +31,13 @@ type archiveWorld struct {
 	// restores holds the unfinished attempts to start a new cluster from the archive.
 	restores []*bootstrap
 
-	// terms maps each epoch to the cluster that had a primary in it, to detect two clusters that use the same
-	// epoch.
+	// The terms map records which cluster had a primary in each epoch. It detects a violation in which two of
+	// the simulated clusters use the same epoch.
 	terms  map[uint64]*life
 	before map[state.Position]state.Position // maps each commit to its predecessor
-	// epochRanges holds the starting epochs that are already taken. A restored cluster derives its starting
-	// epoch from a node ID, so the simulation skips IDs that would repeat one.
+	// epochRanges holds the starting epochs that are already taken. To get unique epochs, a restored cluster
+	// computes its starting epoch from a hash of its first node's ID. The simulation uses this set to avoid
+	// hash collisions.
 	epochRanges map[uint64]bool
 
 	counts    lifeCounts
@@ -50,7 +51,8 @@ type epochDir struct {
 	of *life
 	// parent is the earlier epoch whose archived history this epoch continues, or 0 if there is none.
 	parent uint64
-	// branch is the number of commits that this epoch inherits from the archived history of an earlier epoch.
+	// branch is the point at which this epoch forks from its parent epoch, as a count of the commits that the
+	// two share.
 	branch int
 	// log holds the commits archived in this epoch, without those inherited from earlier epochs.
 	log []state.Position
@@ -106,11 +108,10 @@ func (a *archiveWorld) tracef(format string, args ...any) {
 	a.trace = append(a.trace, fmt.Sprintf(format, args...))
 }
 
-// checkOwnership checks whether the given cluster may write to the shared archive. It reports a violation if
-// the newest cluster is refused or an older one is allowed.
+// checkOwnership checks whether cluster l may write to the archive, which several clusters compete for. The
+// last cluster to claim the archive must be allowed, and all others refused. Anything else is a violation.
 //
-// To model caching in the primary, it skips the next three checks after a success, unless the cluster's epoch
-// or members change.
+// Like a real primary, l caches a success. The next three calls reuse it, unless l's epoch or members change.
 func (a *archiveWorld) checkOwnership(l *life) error {
 	var members []owner.Member
 	for _, id := range l.members() {
@@ -142,8 +143,8 @@ func (a *archiveWorld) checkOwnership(l *life) error {
 	return err
 }
 
-// The archive method copies the given cluster's acknowledged commits to the simulated archive. It does nothing
-// if the cluster fails its ownership check, or if its current primary has not acknowledged a commit yet.
+// The archive method copies cluster l's acknowledged commits to the simulated archive. It does nothing if the
+// current epoch has no acknowledged commits yet, or if l finds that another cluster now owns the archive.
 func (a *archiveWorld) archive(l *life) {
 	n, epoch := len(l.acked), l.state.Primary.Epoch
 	if n == 0 || uint64(l.acked[n-1].Epoch) != epoch || a.checkOwnership(l) != nil {
@@ -156,9 +157,9 @@ func (a *archiveWorld) archive(l *life) {
 	f.log, l.archivedLog = slices.Clone(l.acked[f.branch:]), l.acked
 }
 
-// The branch method creates the archive directory for a new epoch of the given cluster. Like an incremental
-// backup, the directory builds on the latest earlier epoch that holds some of the cluster's acknowledged
-// commits, if any.
+// The branch method creates the archive directory for a new epoch of cluster l. The directory is incremental:
+// it inherits l's acknowledged commits from a parent. The parent is the latest earlier epoch with such commits
+// in the archive, if there is one.
 func (a *archiveWorld) branch(l *life, epoch uint64) *epochDir {
 	for _, parent := range a.epochs() {
 		log := a.content(parent)

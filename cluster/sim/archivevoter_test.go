@@ -12,11 +12,11 @@ import (
 // a tie-breaking voter. Such a node stores commits but never becomes primary.
 func (n *node) archiveVoter() bool { return n.w.archiveNode.has(n.i) }
 
-// nextVoterChange returns the index of the node to add or remove as a voter, or this node's own index for no
-// change.
+// nextVoterChange returns the index of the node to add or remove as a voter, or n.i for no change. Normally it
+// returns picked, the caller's random choice.
 //
-// It normally returns the caller's random pick. The exception is the tie-breaking node that stands in for the
-// archive. Unless there are exactly two voting hosts, that node is removed first and is never added.
+// One simulated node represents the archive, which may vote only as a tie-breaker between exactly two hosts.
+// With any other number of voting hosts, nextVoterChange removes that node and refuses to add it.
 func (n *node) nextVoterChange(voters set, picked int) int {
 	two := (voters &^ n.w.archiveNode).size() == 2
 	switch {
@@ -37,12 +37,14 @@ func (s set) only() (i int) {
 	return i
 }
 
-// shipsTo decides whether the primary sends its log to the given node this time. It skips the archive's
-// stand-in node at random, because a real primary sends commits there only when needed.
+// shipsTo decides whether the primary sends its log to the given node this time. One simulated node represents
+// the archive, and is skipped half the time. A real primary uses the archive's vote for commits only while the
+// follower is unreachable or slow.
 func (n *node) shipsTo(to int) bool { return !n.w.archiveNode.has(to) || n.w.chance(0.5) }
 
-// enrol resets the node that stands in for the archive, just before that node is added as a voter. In
-// production, too, that voter always starts out empty. For any other voter change, enrol does nothing.
+// One simulated node represents the tie-breaking voter that two-host clusters keep in the archive. enrol erases
+// that node just before it becomes a voter, because the real one also starts empty. For other voter changes,
+// enrol does nothing.
 func (w *world) enrol(voters set, node int, epoch uint64) {
 	if n := w.nodes[node]; n.archiveVoter() && !voters.has(node) {
 		n.wipe()
@@ -54,7 +56,7 @@ func (w *world) enrol(voters set, node int, epoch uint64) {
 }
 
 // The replace method sometimes erases a host that was just removed from the voters, to simulate new hardware.
-// It is active only in simulations in which the archive can be a voter.
+// Only the two-host simulations, which use the archive as a tie-breaking voter, model this event.
 func (w *world) replace(before set, node int) {
 	if n := w.nodes[node]; w.archiveNode != 0 && !n.archiveVoter() && before.has(node) && !n.open && w.chance(0.5) {
 		w.counts.replaced++
@@ -62,8 +64,8 @@ func (w *world) replace(before set, node int) {
 	}
 }
 
-// wipe erases a node's log, as if an empty machine had taken its place. It also resets the other nodes' record
-// of its replication progress, unless the test injects the sameHost bug.
+// wipe erases a node's log, as if an empty machine had replaced it. The other nodes forget its replication
+// progress. If rules.sameHost is set, they wrongly assume that the node still has its commits.
 func (n *node) wipe() {
 	n.w.tracef(n, "is another one")
 	n.log, n.durable = nil, 0

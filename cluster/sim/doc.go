@@ -21,8 +21,10 @@
 //
 // Each field of the rules type disables one safety rule, and tests show that the simulation then finds a
 // violation. Some violations appear in only one of tens of thousands of schedules, so these tests start with a
-// seed known to show the violation. LSNODE_LONG=1 runs 250 times as many schedules with all rules enabled, and
-// makes most searches for a violation start at seed 0.
+// seed known to show the violation.
+//
+// With LSNODE_LONG=1, most of these tests ignore the known seed and try seeds from 0 upward. The tests with all
+// rules enabled then run 250 times as many schedules.
 //
 // Figure 8 in the Raft paper shows a way to lose a commit. lsnode has two defenses against it, and either is
 // enough. First, a primary acknowledges only commits of its own epoch. Second, elections ignore commits that an
@@ -38,9 +40,9 @@
 //   - "lsnode recover" makes one host the only member, and the removed hosts later return together
 //     (split_test.go). The remaining host and the archive fail and come back at random. An election is modeled
 //     as a single event.
-//   - Two hosts use an object in the archive as a tie-breaking third voter, while hosts are added, removed and
-//     replaced (archivevoter_test.go). That voter starts out empty, with a new identity, each time it is added.
-//     Its internal rules are tested in cluster/sim/two.
+//   - Two hosts share a tie-breaking third voter, whose state is stored in the archive (archivevoter_test.go).
+//     Hosts are added, removed and replaced. Whenever the cluster adds the third voter, that voter has a new
+//     identity and no data. Its internal rules are tested in cluster/sim/two.
 //
 // Adaptive timing, which changes the lease duration at run time, has a smaller model of its own
 // (levels_test.go). That model runs the same lease code. The duration changes at any time, and nodes learn of
