@@ -28,8 +28,9 @@ const (
 	headerNode = "Lsnode-Node" // in responses to a client: the node whose application responded
 )
 
-// markTimeout limits how long the primary's proxy delays a response to look up the latest commit positions for
-// the client. It includes the optional wait for a quorum after a write.
+// The primary's proxy adds the latest commit positions to a response, so that the client can later read its own
+// writes. markTimeout limits the wait for those positions, including the optional wait for a quorum after a
+// write.
 const markTimeout = 5 * time.Second
 
 // applicationHost is the host name that denotes the local application in outgoing URLs.
@@ -79,8 +80,9 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 	if t.class == write && t.writable != 0 && node == "" {
 		t.p.writes.enter()
 		defer t.p.writes.leave()
-		// A switchover waits only for writes that are registered as in flight, and may have just missed this
-		// one. Check again that this node still accepts writes.
+		// A switchover waits for the writes that are registered as in flight. One may have started just before
+		// this write was registered above, and would not wait for it. So check again that this node still
+		// accepts writes.
 		if t.p.cfg.Cluster.View().Writable != t.writable {
 			return errNoPrimary
 		}
@@ -113,7 +115,8 @@ func (t *delivery) attempt(sendBy time.Time, r *http.Request, through *httputil.
 }
 
 // watchPrimary cancels a forwarded request if the primary changes, because a connection to a dead host can hang
-// for a long time. Writes are spared while the old primary seems alive.
+// for a long time. A write is canceled only if the old primary also seems dead, because a live node may still
+// complete the write.
 //
 // Watching stops when the response header arrives or the returned function is called.
 func (t *delivery) watchPrimary(a *attempt, node string, cancel context.CancelCauseFunc) (end func()) {

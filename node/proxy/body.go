@@ -65,8 +65,9 @@ func (r *replayReader) Read(p []byte) (int, error) {
 		b.buf = nil
 	}
 	if b.overflowed.Load() {
-		// The body has outgrown the retry buffer, so only this reader can continue. Mark it with the offset
-		// maxReplay. Any reader with a lower offset has missed data and will fail.
+		// Each delivery attempt has its own reader. The body has outgrown the retry buffer, so no other reader
+		// can catch up with this one. Set this reader's offset to maxReplay, because the check above rejects
+		// readers with lower offsets.
 		r.off = maxReplay
 	} else {
 		b.buf = append(b.buf, p[:n]...)

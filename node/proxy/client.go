@@ -14,8 +14,9 @@ const halfCloseGrace = 30 * time.Second
 // serverContextKey is the context key under which a request's context holds the server's context.
 type serverContextKey struct{}
 
-// withServerContext stores the server's context ctx as a value inside itself. Request contexts derive from
-// the result, so a handler can tell a server shutdown from a client disconnect.
+// withServerContext returns a context that carries the server's context ctx as a value. Request contexts derive
+// from the result. When a request is canceled, its handler can check that value to distinguish a server
+// shutdown from a client disconnect.
 func withServerContext(ctx context.Context) context.Context {
 	return context.WithValue(ctx, serverContextKey{}, ctx)
 }

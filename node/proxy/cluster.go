@@ -19,8 +19,8 @@ type View struct {
 	Primary  string // ID of the primary; empty if none is known or it has been silent too long
 	Writable uint64 // this node's epoch while it is primary and its application may receive writes, otherwise 0
 	Readable bool   // this node has a usable replica of every proxied database
-	// Changed is closed when the view may have changed. Not every change is signaled, so callers must also
-	// poll.
+	// Changed is closed when this snapshot of the cluster's routing state may be out of date. Not every change
+	// is signaled, so callers must also poll.
 	Changed <-chan struct{}
 }
 
@@ -39,19 +39,20 @@ type Cluster interface {
 	// [Peers].
 	Dial(ctx context.Context, node string) (net.Conn, error)
 
-	// Reach waits until the local replicas have caught up to the given positions. The error wraps ErrLost if a
-	// commit was lost or this node does not know its database.
+	// Reach waits until the local replicas have caught up to the given positions. The error wraps ErrLost if
+	// one of those positions was lost in a failover, or belongs to a database that is unknown to this node.
 	Reach(ctx context.Context, marks Marks) error
 
 	// Seen returns the newest position that local readers may have seen in each proxied database.
 	//
-	// On the primary, readers can see commits that have no position yet, so the result has Unknown set.
+	// On the primary, readers can see a commit before lsnode has read it from the WAL and assigned it a
+	// position. The result therefore has Unknown set on the primary.
 	Seen() Marks
 
 	// Committed returns, for each proxied database, a position that includes everything committed before the
-	// call. This node must be primary in the given epoch. Committed fails if lsnode cannot currently read a
-	// database's commits from the WAL for replication. The error wraps ErrDeposed if the node stopped being
-	// primary before all commits were read.
+	// call. It waits for lsnode to read those commits from the WAL, and fails if that is currently impossible.
+	//
+	// This node must be primary in the given epoch until then. Otherwise, the error wraps ErrDeposed.
 	Committed(ctx context.Context, epoch uint64) (Marks, error)
 
 	// Sync blocks until everything committed to the database before the call is durable on a quorum.

@@ -25,9 +25,8 @@ const (
 	overviewTimeout = time.Second
 	// overviewTTL is how long the gathered responses are cached.
 	overviewTTL = 400 * time.Millisecond
-	// restorableTTL is how long the result of listing the archive is cached. The result is the time range to
-	// which each database can be restored. If some database has no such range, the shorter restorableRetry
-	// applies instead.
+	// restorableTTL is how long to cache the time ranges to which the archive can restore each database. While
+	// any database cannot be restored yet, the cache expires sooner, after restorableRetry.
 	restorableTTL   = time.Minute
 	restorableRetry = 5 * time.Second
 	// lagStep is the interval between lag samples, and maxLagSamples is the number of samples retained.

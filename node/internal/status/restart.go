@@ -22,9 +22,9 @@ func lastReported(stored []events.Event) uint64 {
 // At startup, Raft replays old changes from its log. These produce no events, but local observations, such as
 // an unreachable member, do.
 //
-// After the replay, the method reports each change of primary that the node missed while it was down. The epoch
-// argument identifies the last primary that the node reported before it started. If that epoch is not in the
-// cluster's history, the method reports just the current primary.
+// After the replay, the method reports each change of primary that the node missed while it was down. The
+// parameter named reported is the epoch of the last primary announced in the node's previous run. If that epoch
+// is not in the cluster's history, the method reports just the current primary.
 func (v view) next(was *view, reported uint64) (all []events.Event) {
 	if was != nil && !was.replaying {
 		return v.since(was)
@@ -42,9 +42,9 @@ func (v view) next(was *view, reported uint64) (all []events.Event) {
 	return append(all, v.primaryChanges(view{terms: v.terms[:i+1], members: v.members})...)
 }
 
-// withLocalState returns a copy of the cluster view v in which locally observed fields, such as member
-// liveness, have their previous values. Comparing v with that copy reveals only local observations, not changes
-// from the Raft log.
+// withLocalState returns a copy of v that takes its locally observed fields, such as member liveness, from the
+// previous view. The copy and v share the same Raft state, so they differ only where a local observation has
+// changed.
 func (v view) withLocalState(was view) *view {
 	v.archive, v.guard = was.archive, was.guard
 	members := make(map[string]memberView, len(v.members))

@@ -28,14 +28,14 @@ type tableMap struct {
 	done  chan struct{} // closed when the goroutine that builds this map has finished
 	names *rows.Names   // the page-to-table map; nil if building it failed
 	at    walstream.Position
-	// The since field is the database's position when this map was completed. The map may be wrong for earlier
-	// commits.
+	// The since field is the database's position when this page-to-table map was completed. For earlier
+	// commits, the map may assign a page to the wrong table.
 	since walstream.Position
 	began time.Time
 	took  time.Duration
 
-	// unknownPage is set when a written page is missing from this map, and cleared by the next successful
-	// lookup.
+	// unknownPage is set when a commit writes a page whose table is unknown. A successful lookup clears it. If
+	// another unknown page comes first, the database may be rescanned.
 	unknownPage bool
 }
 
@@ -43,15 +43,14 @@ func newTableTracker() *tableTracker {
 	return &tableTracker{byDatabase: map[*database.Database]*tableMap{}, buildSlot: make(chan struct{}, 1)}
 }
 
-// rebuildFactor throttles the scan that finds which table owns each page. It applies after a scan has failed or
-// missed a page. The interval between the starts of two scans must then be at least this multiple of the last
-// scan's duration.
+// rebuildFactor throttles rescans of a database to find which table owns each page. If a scan fails or misses a
+// page, the next scan starts no earlier than lastStart + rebuildFactor*lastDuration.
 const rebuildFactor = 10
 
 // startBuild starts a background scan that maps a database's pages to their tables.
 //
-// Without an existing map, the scan is quick but misses most overflow pages. Given an existing map, it reads
-// the whole database to complete that map.
+// The scan has two modes. With known == nil, it quickly builds a partial map that lacks most overflow pages.
+// Otherwise, it reads the whole database to fill the gaps in that partial map.
 func (t *tableTracker) startBuild(ctx context.Context, d *database.Database, known *rows.Names) {
 	l := &tableMap{done: make(chan struct{}), began: time.Now()}
 	t.byDatabase[d] = l
@@ -112,8 +111,9 @@ func (t *tableTracker) touched(ctx context.Context, d *database.Database, last, 
 	names, err := l.next(ctx, d, now)
 	switch {
 	case errors.Is(err, rows.ErrUnread) && !l.unknownPage:
-		// The table of a written page is unknown. A newer commit may have moved the page, and processing that
-		// commit can resolve this. Rescanning the database is expensive, so tolerate the first miss.
+		// A commit wrote a page whose table is unknown. This can be temporary: a newer commit, not yet
+		// processed, may have moved the page. Rescanning the database is expensive, so do it only if the next
+		// lookup also fails.
 		l.unknownPage = true
 		return events.AnyTable
 	case errors.Is(err, rows.ErrUnread) && time.Since(l.began) > rebuildFactor*l.took:

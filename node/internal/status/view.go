@@ -25,8 +25,8 @@ type view struct {
 	archiveVotes bool      // the archive is a voter
 	guard        api.Guard
 	token        tokenView
-	// timing lists the recent changes of the timing level, oldest first. That level is the preset for the lease
-	// duration and Raft timeouts.
+	// A timing level is a preset for the lease duration and Raft timeouts. This field holds the cluster's
+	// recent changes of level, oldest first.
 	timing []state.TimingChange
 }
 
@@ -132,10 +132,11 @@ func (v view) lateGuard() events.Event {
 		v.guard.Late, v.guard.LateMS)}
 }
 
-// lateGuardUnreported reports whether the node has yet to warn that its guard process was late in fencing the
-// databases (making them read-only). That may have happened while the node was down.
+// lateGuardUnreported reports whether the node still has to warn that its guard process was late in fencing the
+// databases (making them read-only). The guard can be late while the node is down.
 //
-// If the stored events do not reach back to the incident, it assumes that the warning was issued.
+// It searches the given event history for the warning. If the history starts after the late fencing, it assumes
+// that the warning was issued.
 func (v view) lateGuardUnreported(stored []events.Event) bool {
 	late := v.lateGuard()
 	if v.guard.Late == 0 || late.Time.IsZero() {

@@ -9,8 +9,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/database/dbfile"
 )
 
-// host describes one member that stores databases. The primary collects one per member to decide whose existing
-// file becomes a new database.
+// host describes one member's existing SQLite file, if any. When a database is added to the cluster, the
+// primary builds a host for each member that stores databases. It then selects one of their files as the
+// initial content.
 type host struct {
 	id, name string
 	self     bool
@@ -20,16 +21,17 @@ type host struct {
 	report
 }
 
-// Holder identifies another host whose SQLite file is to become a new database. The holder must become primary
-// to start replicating it. The zero value means none.
+// Holder identifies another host whose existing SQLite file provides the initial content of a newly added
+// database. That host must become primary to start replicating the file. The zero value means that there is no
+// such host.
 type Holder struct {
 	ID string
 	// Chosen is set if the operator selected this host's file as the initial content of the database.
 	Chosen bool
 }
 
-// verdict is the primary's decision on where a new database gets its initial content. Any host may already have
-// a file for it. The zero value means that the primary uses its own file.
+// verdict is the primary's decision on which host's SQLite file provides the initial content of a new database.
+// The zero value means that the primary uses its own file.
 type verdict struct {
 	source Holder
 	// A message for the operator on why the decision is postponed, or "" if it is not.
@@ -38,8 +40,10 @@ type verdict struct {
 	conflict bool
 }
 
-// decide selects the host whose file becomes the initial content of a new database. A non-nil second argument
-// postpones the decision while any host is absent, unless the operator has chosen which host to use.
+// decide selects the host whose file provides the initial content of a new database.
+//
+// A non-nil pending means that the hosts' files still have to be compared. The decision then waits for absent
+// hosts, unless the operator has chosen a host.
 func decide(hosts []host, pending *dbfile.Comparison) verdict {
 	holders := withRows(hosts)
 	if i := slices.IndexFunc(holders, func(h host) bool { return h.Chosen }); i >= 0 {
@@ -78,8 +82,8 @@ func withRows(hosts []host) []host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h host) bool { return !h.Rows })
 }
 
-// The incomplete function describes which hosts have yet to join or respond. It returns "" if there are none,
-// or if pending is nil.
+// incomplete returns a message on why the hosts' database files cannot be compared yet: a host has not joined
+// the cluster or has not responded. It returns "" if no host is missing, or if no comparison is pending.
 func incomplete(hosts []host, pending *dbfile.Comparison) string {
 	if pending == nil {
 		return ""

@@ -45,8 +45,8 @@ func TestDecide(t *testing.T) {
 		{files: "--", recorded: bootstrap, wait: "2 of 3 hosts have joined"},
 		{files: "aa?", recorded: bootstrap, wait: "node n3: it does not respond"},
 		{files: "a-?", recorded: several, wait: "node n3: it does not respond"},
-		// Only one host is known to have a file, and no earlier comparison is unfinished. The primary therefore
-		// does not wait for the unreachable third host.
+		// Only the first host is known to have a database file, so there are no files to compare. The primary
+		// therefore does not wait for the unreachable third host.
 		{files: "a-?"},
 		{files: "a-b", wait: "n3 has 12288 bytes, modified 2026-03-03 12:00:00 UTC (lsnode switchover --to n3); " +
 			"n1 has 4096 bytes, modified 2026-03-01 12:00:00 UTC (lsnode switchover --to n1)"},
@@ -68,8 +68,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// A new primary must resume an interrupted comparison of the hosts' files, even if only another host knows
-// about it.
+// The primary compares the hosts' existing files to choose a new database's initial content. If a failover
+// interrupts that comparison, the new primary must resume it, even if only another host has a record of it.
 func TestMergeUsesOtherRecords(t *testing.T) {
 	hosts := hostsOf("a-?")
 	hosts[1].Pending = &dbfile.Comparison{Bootstrap: true, Hosts: 3}

@@ -1,18 +1,18 @@
-// Package initial decides which host's existing SQLite file becomes the initial content of a new database.
-// Before the primary adopts a file (starts replicating it), it asks every host whether it has a file with rows.
-// The result depends on how many hosts do:
+// Package initial decides which host's existing SQLite file provides the initial content of a new database. The
+// primary asks every host whether that host has a file with rows. The result depends on how many hosts do:
 //
 //	none                the primary proceeds with its own file
-//	one                 that host's file is adopted, and that host becomes primary if necessary
-//	several, all equal  one file is adopted, and the others become replicas without a transfer
-//	several, different  no file is adopted until the operator chooses with "lsnode switchover --to NODE"
+//	one                 that file is replicated, and its host becomes primary if necessary
+//	several, all equal  one file is replicated, and the others become replicas without a transfer
+//	several, different  no file is replicated until the operator chooses with "lsnode switchover --to NODE"
 //
 // Invariants:
-//   - A file that is compared is write-locked and unchanged until the decision. If the node restarts meanwhile,
-//     it locks and reads the file again.
-//   - A host that is down delays a new database in only two cases: the cluster is being created, or several
-//     hosts are known to have files. The primary then waits until every host responds or the operator chooses.
-//   - The hosts record such a wait on disk, so that a restart or failover cannot cut it short.
+//   - During a comparison, each host write-locks its file, so the file stays unchanged until the decision. If
+//     the host restarts meanwhile, it locks and reads the file again.
+//   - The decision waits for an unreachable host in only two cases: the cluster is being created, or several
+//     hosts are known to have files. The wait ends when every host responds or the operator chooses a file.
+//   - The hosts record on disk that the decision is pending, so a restart or failover cannot end the wait
+//     early.
 //   - The operator chooses a file by requesting a switchover to its host, or by running "lsnode register" for
 //     that file. A failover or a handover at shutdown is not a choice.
 //   - A differing file that was not chosen is renamed, never deleted.
@@ -43,15 +43,16 @@ const (
 	readTimeout = time.Minute
 )
 
-// Files decides which host's existing SQLite file becomes the initial content of a new database. On the primary
-// it compares the hosts' files. On other nodes it responds to the primary's requests. It is safe for concurrent
-// use.
+// A Files value selects the initial content of a new database from the hosts' existing SQLite files. On the
+// primary, it compares those files. On other nodes, it responds to the primary's requests. It is safe for
+// concurrent use.
 type Files struct {
 	*role.Roles
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	// The names of the databases whose files this node is examining to answer the primary. This prevents
-	// examining one file twice concurrently.
+	// The primary can ask this node to describe its existing file for a new database. The reading map holds the
+	// names of the databases for which such a request is in progress, so that two requests do not read one file
+	// concurrently.
 	reading sync.Map
 
 	mu sync.Mutex
@@ -74,9 +75,9 @@ func (f *Files) Close() {
 }
 
 // Expect postpones replication of the configured databases until the given number of hosts have joined. Any of
-// those hosts may bring an existing file that must be considered.
+// those hosts may have an existing file with a database's initial content.
 //
-// A node calls it just before it bootstraps a cluster. It does nothing for a single host.
+// A node calls Expect just before it bootstraps a cluster. Expect does nothing for a single host.
 func (f *Files) Expect(hosts int) error {
 	for name := range f.Databases.Registry.Local() {
 		if d := f.Databases.Peek(name); d != nil && hosts > 1 {
@@ -88,10 +89,10 @@ func (f *Files) Expect(hosts int) error {
 	return nil
 }
 
-// Compare makes one attempt to decide which host's file a new database starts from. The primary calls it while
-// it has no transaction log for that database. The result is one of:
-//   - the zero Holder: this node can open the database.
-//   - another host: that host's file is to be used, so it must become primary.
+// Compare makes one attempt to decide which host's file provides the initial content of a new database. The
+// primary calls Compare while it has no transaction log for that database. The result is one of:
+//   - a Holder that names another host: that host has the selected file and must become primary.
+//   - an empty Holder: no change of primary is needed, and this node can open the database.
 //   - an error: the decision must wait, for example because the files differ.
 func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holder, err error) {
 	own, err := d.Comparison()
@@ -115,13 +116,15 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	if pending == nil || ctx.Err() != nil {
 		return v.source, ctx.Err()
 	}
-	// An undecided database holds up the whole primary only in a new or empty cluster. A database that is added
-	// later must not take the others out of service.
+	// In a new or empty cluster, the primary does not report itself as writable until this database's initial
+	// file is chosen. A database that is added later must not take the other databases out of service in that
+	// way.
 	o := outcome{Database: d.Name, Pending: pending, Wait: v.wait, Conflict: v.conflict,
 		Blocking: pending.Bootstrap || len(f.Cluster.State().Databases) == 0}
 	if v.source.ID != "" {
-		// Another host's file was selected, so that host must first become primary. Do not announce this
-		// outcome yet, or the other hosts' status would stop explaining the wait.
+		// The database will start from another host's file, so that host must first become primary. Do not
+		// announce the decision yet. An announcement would clear the status message that tells the operator why
+		// the database is still read-only.
 		return v.source, record(d, o)
 	}
 	if v.wait == "" && len(withRows(hosts)) < 2 {
@@ -131,8 +134,9 @@ func (f *Files) Compare(ctx context.Context, d *database.Database) (source Holde
 	return Holder{}, errors.Join(o.err(), record(d, o))
 }
 
-// adoptedElsewhere handles a database that an earlier primary started replicating, but that this node has not
-// received. It settles any unfinished choice between the hosts' files in favor of the replicated one.
+// adoptedElsewhere handles a database that this node has not received, although an earlier primary started
+// replicating it. The hosts may still be comparing their files to choose the database's initial content. In
+// that case, the file that is already replicated wins.
 func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, holder string,
 	pending, registered bool) (source Holder, err error) {
 	switch {
@@ -144,9 +148,9 @@ func (f *Files) adoptedElsewhere(ctx context.Context, d *database.Database, hold
 	never := func(context.Context, walstream.Checksum) (walstream.Position, error) {
 		return walstream.Position{}, nil
 	}
-	// This node will download the database, so its own file is in the way. Pass a checksum lookup that never
-	// finds a match. ResolveComparison then renames the file, provided that it was compared and has not changed
-	// since.
+	// This node will download the database, so its own file is in the way. ResolveComparison renames a file
+	// with an unknown checksum, so pass a lookup that knows no checksums. The file is renamed only if it is
+	// unchanged since the hosts compared their files.
 	return Holder{}, d.ResolveComparison(ctx, never)
 }
 
@@ -192,8 +196,8 @@ func (f *Files) requestReports(ctx context.Context, hosts []host, r request, sel
 	}
 }
 
-// announce tells the other hosts the result of an attempt to choose the initial content of a new database.
-// Failures are only logged. As long as the choice remains open, each new attempt is announced again.
+// announce tells the other hosts the result of an attempt to choose the initial content of a new database. A
+// failed RPC is only logged. Until the choice is made, the primary keeps trying and sends a fresh result.
 func (f *Files) announce(ctx context.Context, hosts []host, o outcome) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -233,8 +237,9 @@ func (f *Files) call(ctx context.Context, id, method string, in, out any) error 
 	return nil
 }
 
-// merge combines the hosts' reports into the state of the comparison of their database files. It returns nil if
-// none is needed: at most one host has data, and no earlier comparison is unfinished.
+// merge determines whether the hosts' existing files must be compared to choose a new database's initial
+// content. They must be if several hosts have data, or if a host reports an unfinished comparison. It returns
+// the combined state of that comparison, or nil if no comparison is needed.
 func merge(hosts []host) *dbfile.Comparison {
 	c := dbfile.Comparison{Several: len(withRows(hosts)) > 1}
 	pending := c.Several
@@ -249,8 +254,8 @@ func merge(hosts []host) *dbfile.Comparison {
 		return nil
 	}
 	if len(hosts) >= c.Hosts {
-		// All expected hosts have joined. Forget the expected count, so that removing a host later does not
-		// make the primary wait again.
+		// The primary waits for c.Hosts hosts to join before it chooses a database's initial file. They have
+		// all joined, so clear the count. Otherwise, removing a host later would restart the wait.
 		c.Hosts = 0
 	}
 	return &c

@@ -23,13 +23,14 @@ const (
 // have a SQLite file for it?
 type request struct {
 	Database string `json:"database"`
-	// Freeze asks the host to write-lock its database file and report the file's size, modification time and
-	// checksum. The host ignores it if the file has no rows to compare.
+	// Freeze is set when the primary needs to compare the hosts' database files with each other. The host
+	// write-locks its file until the primary has chosen one, and reports the size, modification time and
+	// checksum. A file without rows is not locked.
 	Freeze bool `json:"freeze,omitempty"`
 }
 
-// report is a host's answer when the primary asks whether it already has a file for a database that is being
-// added to the cluster.
+// report describes a host's existing file, if any, for a database that is being added to the cluster. The host
+// sends the report in response to the primary's request.
 type report struct {
 	Logged bool `json:"logged,omitempty"` // the host already has a transaction log for the database
 	// Rows is set if the host's database file contains rows and is not replicated yet.
@@ -47,8 +48,8 @@ type report struct {
 // of a new database. The primary sends it to the other hosts, which store it and show it in their status.
 type outcome struct {
 	Database string `json:"database"`
-	// Pending is the progress of choosing among the hosts' existing files, or nil if nothing is left to
-	// compare. Each host stores it, so that it survives a restart or failover.
+	// Pending is non-nil while the hosts' existing files are being compared to choose a new database's initial
+	// content. Each host stores this state, so that the comparison survives a restart or failover.
 	Pending *dbfile.Comparison `json:"pending,omitempty"`
 	// A message for the operator on why no host's file has been chosen yet, or "".
 	Wait     string `json:"wait,omitempty"`
@@ -56,8 +57,9 @@ type outcome struct {
 	Blocking bool   `json:"blocking,omitempty"`
 }
 
-// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle], after which peers take
-// a missing method as a sign of an old lsnode version.
+// Handle registers this package's RPC methods. Call it before [quorum.Responder.Handle]. Once the Responder
+// answers requests, peers assume that this node has finished starting. They would then take a missing method to
+// mean an old lsnode version.
 func (f *Files) Handle() {
 	server := f.Cluster.Server
 	server.Handle(methodReport, member.Method(func(_ context.Context, _ string, r request) (report, error) {
@@ -111,8 +113,9 @@ func (f *Files) report(ctx context.Context, r request) (own report, err error) {
 	return own, ctx.Err()
 }
 
-// accept stores, on a follower, the primary's progress in choosing a new database's initial file. It also shows
-// that progress in the status, unless the database is already replicated.
+// accept runs on a follower while the primary is choosing a new database's initial content from the hosts'
+// existing files. It stores the primary's progress. Unless the database is already replicated, it also shows
+// that progress in the follower's status.
 func (f *Files) accept(o outcome) error {
 	d, err := f.configured(o.Database)
 	if d == nil {

@@ -46,8 +46,8 @@ type Barrier struct {
 	// wanted holds, by database, the highest position that any caller has asked to make durable on a quorum.
 	// Guarded by mu.
 	wanted map[string]walstream.Position
-	// A counter that increases whenever an entry in the wanted map advances. It measures the demand for
-	// acknowledgements. Guarded by mu.
+	// wants counts how often callers have asked to make a newer commit durable. The faster it grows, the more
+	// acknowledgements a voter may send in response to one request. Guarded by mu.
 	wants uint64
 	// required lists the nodes whose acknowledgement is mandatory, even if a quorum already has a commit. Each
 	// value is the number of active [Barrier.Expect] calls that name the node. Guarded by mu.
@@ -60,8 +60,9 @@ type Barrier struct {
 	// When each voter was last too slow to acknowledge a commit. Recently slow voters are the last to be asked.
 	// Guarded by mu.
 	late map[string]time.Time
-	// Until askAllUntil, the barrier requests acknowledgements from all voters that store databases, instead of
-	// just enough for a quorum. Guarded by mu.
+	// The primary normally asks just enough voters for a quorum to acknowledge a commit. When a node is slow or
+	// behind, the primary asks all voters that store databases. askAllUntil is the end of that period. Guarded
+	// by mu.
 	askAllUntil time.Time
 	changed     chan struct{} // closed and replaced to wake the waiters; guarded by mu
 	cached      *Majority     // last result of Majority; guarded by mu
@@ -73,15 +74,16 @@ type Barrier struct {
 // RequestFunc asks a voter to make the given positions durable, and passes each response to the callback. It
 // returns after the last response.
 //
-// The first response confirms those positions. To save round trips, up to "more" further responses may confirm
-// newer commits.
+// The first response confirms those positions. To save round trips, the voter may then confirm newer commits
+// without being asked again. The parameter named more limits the number of these extra responses.
 //
 // A voter rejects the request if it has promised to support a candidate in a higher epoch.
 type RequestFunc func(ctx context.Context, voter string, positions map[string]walstream.Position, more int,
 	has func(map[string]walstream.Position)) error
 
-// HostRequester returns a [RequestFunc] that asks another node by RPC to make commits durable. The epoch is
-// that of the calling primary.
+// HostRequester returns a [RequestFunc] for voters that are lsnode hosts, as opposed to the archive. The
+// function sends an RPC that asks the host to flush its log up to the requested positions. The epoch is that of
+// the calling primary.
 func HostRequester(c Caller, epoch walstream.Epoch) RequestFunc {
 	return func(ctx context.Context, voter string, await map[string]walstream.Position, more int,
 		onDurable func(map[string]walstream.Position)) error {
@@ -269,16 +271,17 @@ const (
 	// lateAfter is how long a sync waits for the voters that it asked first before it also asks the others. It
 	// exceeds the usual time for an fsync and a round trip on a local network.
 	lateAfter = 5 * time.Millisecond
-	// catchUpWindow is how long the primary asks all voters except witnesses to acknowledge commits after it
-	// finds that a node is lagging. Normally it asks just enough voters for a quorum.
+	// The primary normally asks just enough voters for a quorum to acknowledge commits. When a node is found to
+	// be lagging, the primary asks all voters that store databases. catchUpWindow is how long it keeps doing
+	// so.
 	catchUpWindow = time.Second
 )
 
 // chosenLocked returns the voters to ask for acknowledgements. Normally it picks just enough other hosts for a
 // quorum, preferring those that have not been slow recently.
 //
-// For a short time after a voter was found slow or behind, it returns all voters that store data. It does the
-// same if there is no other host to pick. These voters can include the archive.
+// If a voter was recently slow or behind, or there is no other host, it returns all voters that store data. If
+// the cluster uses its archive as a voter, the archive is one of them.
 func (b *Barrier) chosenLocked(voters []string) []string {
 	dataVoters := b.DataVoters(voters)
 	if time.Now().Before(b.askAllUntil) {
@@ -300,8 +303,8 @@ func (b *Barrier) askAllLocked(within time.Duration) {
 	}
 }
 
-// requestLocked starts asking the given nodes, in the background, to confirm the commits that callers need on
-// disk. It runs at most one goroutine per node, and does nothing after Close.
+// requestLocked starts asking the given nodes, in the background, to acknowledge outstanding commits. It runs
+// at most one goroutine per node, and does nothing after Close.
 func (b *Barrier) requestLocked(ctx context.Context, nodes []string) {
 	if b.closed {
 		return
@@ -327,8 +330,8 @@ func (b *Barrier) missingLocked(id string) map[string]walstream.Position {
 	return missing
 }
 
-// neededLocked reports whether to send a node another request for acknowledgements. Even a node that is up to
-// date may get one if there was recent demand, because more commits are likely to follow.
+// neededLocked reports whether to send a node another request for acknowledgements. If callers have recently
+// waited for new commits, more commits are likely to follow. Even an up-to-date node may then get a request.
 func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	if b.required[id] > 0 {
 		return lacks || recent
@@ -337,8 +340,9 @@ func (b *Barrier) neededLocked(id string, lacks, recent bool) bool {
 	return (lacks && b.waiting > 0 || recent) && slices.Contains(b.chosenLocked(voters), id)
 }
 
-// requestLoop keeps asking a node to acknowledge commits for as long as callers need that. To save round trips,
-// each request also covers future commits. The busier the primary, the more it covers.
+// requestLoop keeps asking a node to acknowledge commits while acknowledgements are needed. To save round
+// trips, each request lets the node send extra acknowledgements for later commits. The allowed number grows
+// with the demand during the previous request.
 func (b *Barrier) requestLoop(ctx context.Context, id string) {
 	wait, recent := backoff.MinDelay, uint64(1)
 	for {
@@ -391,16 +395,17 @@ func (b *Barrier) requestLoop(ctx context.Context, id string) {
 // share the delay, so one failing database must not make it long.
 const maxArchiveBackoff = 200 * time.Millisecond
 
-// maxStreamedAcks limits how many extra acknowledgements a voter sends for later commits in response to one
-// request. The limit bounds the wasted work once nobody is waiting for acknowledgements.
+// After a voter has answered a request, it can keep acknowledging later commits without being asked again.
+// maxStreamedAcks limits these extra acknowledgements per request, so that little work is wasted once no caller
+// is waiting.
 const maxStreamedAcks = 64
 
 // requestTimeout limits how long a voter may take to acknowledge commits before the request is replaced with a
 // fresh one.
 const requestTimeout = 2 * time.Second
 
-// The Holds method reports whether a node is known to have every commit that [Barrier.Wait] has confirmed. It
-// ignores databases that are no longer replicated.
+// Holds reports whether a node is known to be caught up. The node must have every commit that [Barrier.Wait]
+// has reported as durable on a quorum. Databases that are no longer replicated are ignored.
 //
 // A false result triggers a background query of the node, so a later call may return true. Canceling the
 // context stops that query.

@@ -215,8 +215,8 @@ func TestBarrierEndsWithItsTerm(t *testing.T) {
 	}
 }
 
-// A node passed to Expect must acknowledge a position even if it is not a voter. Calling release unblocks
-// the waiters.
+// After Expect names a node, Wait blocks until that node acknowledges the commit, even if the node is not a
+// voter. Calling the function that Expect returns lifts the requirement and unblocks Wait.
 func TestBarrierExpects(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1"}, gate: make(chan struct{})}
 	b := NewBarrier(7, "n1", v.list, v.request)
@@ -248,10 +248,11 @@ func TestBarrierExpects(t *testing.T) {
 	}
 }
 
-// The primary lets a voter acknowledge several commits in response to one request, which saves round trips.
+// To save round trips, each request tells a voter how many later commits it may acknowledge without being asked
+// again.
 //
-// In this test commits keep coming, so successive requests allow 2, 4 and 8 extra acknowledgements. When
-// commits stop, so do the requests.
+// The limit doubles while commits keep coming, so this test expects 2, 4 and 8. When commits stop, so do the
+// requests.
 func TestBarrierStreamsAcks(t *testing.T) {
 	type call struct {
 		positions map[string]walstream.Position
@@ -279,8 +280,9 @@ func TestBarrierStreamsAcks(t *testing.T) {
 		if got := c.positions["app"]; c.more != more || got.TXID != txid && len(c.positions) > 0 {
 			t.Fatalf("asked for %v and %d more after %d, want %d", c.positions, c.more, txid, more)
 		}
-		// Act as the voter. Acknowledge the commit named in the request, if any. Then acknowledge as many new
-		// commits as the request permits.
+		// Act as the voter. First acknowledge the commit named in the request, if any. The request also sets a
+		// limit on extra acknowledgements for later commits, so simulate that many commits and acknowledge each
+		// one.
 		first := 1
 		if len(c.positions) > 0 {
 			first = 0
@@ -374,8 +376,8 @@ func testBarrierChoosesVoters(t *testing.T) {
 	}
 }
 
-// A database that is removed from replication does not make a node count as lagging, until the database is
-// added again. This matters because a lagging node cannot become a voter.
+// A node that lacks a database's commits counts as lagging only while that database is registered for
+// replication. This matters because a lagging node cannot become a voter.
 func TestBarrierLeavesUnregistered(t *testing.T) {
 	v := &fakeVoters{ids: []string{"n1", "n2", "n3"}, dead: map[string]bool{"n3": true}}
 	b := NewBarrier(7, "n1", v.list, v.request)

@@ -35,8 +35,9 @@ type Ends struct {
 	Digest    func() uint64 // digest of Positions, computed on first use
 
 	state *state.State // Cluster state from which Positions was computed.
-	// moves is the value that the transaction log's change counter had when this Ends was built. A different
-	// value means that the positions may be out of date.
+	// The transaction log increments a counter whenever a database's durable position changes. This field holds
+	// the counter's value from when Positions was computed. If the counter has changed since, Positions may be
+	// out of date.
 	moves uint64
 }
 

@@ -22,27 +22,28 @@ type Request struct {
 	// Await asks the node not to respond until it has these positions on disk. It is keyed by database, and the
 	// response covers only these databases.
 	Await map[string]walstream.Position `json:"await,omitempty"`
-	// More allows the node to send this many extra responses, which acknowledge newer commits as they arrive.
-	// The node stops sending them after one second.
+	// The More field limits how many responses the node may send after its first response. These extra
+	// responses acknowledge newer commits as they arrive. The node stops sending them after one second.
 	More int `json:"more,omitempty"`
-	// Survey requests the node's [Inventory] instead of its log positions. This works even if the node's disk
-	// is not writable.
+	// If Survey is set, the node responds with an [Inventory] of its logs and database files, instead of its
+	// log positions. This works even if the node's disk is not writable.
 	Survey bool `json:"survey,omitempty"`
 	*Heartbeat
 }
 
-// Heartbeat tells a follower where the primary's logs end, so that the follower can detect missing commits.
+// Heartbeat tells a follower the primary's latest log positions, so that the follower can detect missing
+// commits.
 //
-// It usually carries just a hash of the primary's positions. The positions themselves are added if the follower
-// may be behind or commits are not being delivered.
+// It usually carries just a hash of those positions. The primary adds the full list unless the follower's last
+// response matched. It also adds the list while live delivery of commits is failing.
 type Heartbeat struct {
 	Digest    uint64                        `json:"digest"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Synced tells the follower up to which TXID each database is durable on a quorum. It normally omits
 	// databases whose TXID has not changed since the follower's last response.
 	Synced map[string]walstream.TXID `json:"synced,omitempty"`
-	// Silent is set if the external NATS server is failing to deliver the live stream of commits. The follower
-	// should then pull missing transactions immediately.
+	// The primary sets Silent in its heartbeats while the external NATS server fails to deliver the live stream
+	// of commits. The follower should then pull missing transactions immediately.
 	Silent bool `json:"silent,omitempty"`
 	// Clock is the current time in Unix milliseconds, from the clock with which the primary timestamps commits.
 	// Earlier versions send 0.
@@ -52,8 +53,8 @@ type Heartbeat struct {
 // Response is a node's answer to a [Request]. It normally reports how much of each database's transaction log
 // the node has on disk.
 type Response struct {
-	// Equal replaces the list of positions in a response to a heartbeat. It means that the node's positions all
-	// match the primary's.
+	// Equal is set in a response to a heartbeat if all of the node's log positions match the primary's. The
+	// response then omits Positions.
 	Equal     bool                          `json:"equal,omitempty"`
 	Positions map[string]walstream.Position `json:"positions,omitempty"`
 	// Clock is the node's time in Unix milliseconds. It is set only in response to a heartbeat.
@@ -65,14 +66,16 @@ type Response struct {
 type Inventory struct {
 	Epoch     uint64             `json:"epoch,omitempty"` // highest epoch that the node knows of
 	Databases map[string]LastTxn `json:"databases,omitempty"`
-	// Files names the databases for which this node has existing rows in a file that is not replicated yet. A
-	// primary that lacks such a database can hand over to this node.
+	// Files lists the databases for which this node has a SQLite file with rows that is not replicated yet.
+	// Only a primary can start replicating a file, so a primary without the database may hand its role to this
+	// node.
 	Files []string `json:"files,omitempty"`
 	// Lacks lists the databases for which the node has log entries but no usable replica. Earlier versions omit
 	// it.
 	Lacks []string `json:"lacks,omitempty"`
-	// Used names the databases that are no longer replicated but have a writable file on this node.
-	// Applications may have changed such a file, so resuming replication from another node could lose data.
+	// The Used field lists the databases that are no longer replicated but have a writable file on this node.
+	// Applications may have changed such a file. If replication resumed from another node's file, those changes
+	// would be lost.
 	//
 	// Earlier versions omit the field.
 	Used []string `json:"used,omitempty"`
@@ -103,9 +106,9 @@ func Query(ctx context.Context, c Caller, node string, q Request, each func(Resp
 	return resp, err
 }
 
-// call sends an RPC whose responses have type T. If the node streams several responses, call skips any that
-// cannot be decoded. That is safe, because a skipped response only delays the news that a commit is on the
-// node's disk.
+// call sends an RPC whose responses have type T. The node may stream several responses, each acknowledging
+// commits that it has on disk. A streamed response that cannot be decoded is skipped. That is safe, because it
+// only delays an acknowledgement.
 func call[T any](ctx context.Context, c Caller, node, method string, request any, each func(Response),
 	read func(T) Response) (Response, error) {
 	var last *T
@@ -118,8 +121,8 @@ func call[T any](ctx context.Context, c Caller, node, method string, request any
 	if err != nil || last == nil {
 		return Response{}, err
 	}
-	// The node sent a single response instead of a stream. Earlier versions always do, and so does any node if
-	// the request allows no extra responses. Pass that response to the callback too.
+	// The callback must see every response, whether streamed or not. This one was not streamed, because the
+	// request did not ask for a stream or the node runs an earlier version.
 	if each != nil {
 		each(read(*last))
 	}

@@ -32,8 +32,8 @@ func connect(t *testing.T, server *rpc.Server) *rpc.Client {
 	return client
 }
 
-// follower starts a node that follows the primary of epoch 3. It returns an RPC client for that node, and
-// the node's Gate.
+// follower starts a node that follows the primary of epoch 3. It returns an RPC client for that node. It also
+// returns the node's Gate, with which a test can make the node reject an old primary.
 func follower(t *testing.T) (*rpc.Client, *dbfile.Gate) {
 	log, err := txlog.Open(t.TempDir(), txlog.Options{})
 	dbtest.Must(t, err)

@@ -16,17 +16,17 @@ import (
 type Responder struct {
 	Shared *dbfile.Shared
 	Ends   func() *Ends // returns the durable positions of all registered databases
-	// OnHeartbeat is called when a heartbeat arrives. It returns nil unless this node follows the sender in the
-	// heartbeat's epoch.
+	// OnHeartbeat is called when a heartbeat arrives. It returns nil unless the sender is this node's primary
+	// in the heartbeat's epoch.
 	//
-	// The returned function checks whether this node is behind the primary. The Responder calls it after
-	// flushing the log.
+	// The Responder then flushes the log and passes this node's durable positions to the returned function.
+	// That function compares them with the primary's positions to detect lag.
 	OnHeartbeat func(from string, q Request) (compare func(own *Ends))
 	Inventory   func(context.Context) Inventory
 }
 
-// streamTimeout limits how long a node streams acknowledgements of new commits in response to one request from
-// the primary. The time starts at the first acknowledgement.
+// One request from the primary can start a stream of acknowledgements for new commits. streamTimeout limits how
+// long the stream lasts after its first acknowledgement. The primary then sends a new request if it needs more.
 const streamTimeout = time.Second
 
 // Handle registers the RPC methods with server, including those that earlier releases call.
@@ -69,10 +69,11 @@ func (a *Responder) respond(ctx context.Context, from string, q Request, form fu
 	}), nil
 }
 
-// firstResponse builds the response to another node's request, or the first of several if the request asks for
-// a stream.
+// firstResponse answers another node's [Request], which usually asks for this node's log positions. If the
+// request asks for a stream of responses, the result is the first one.
 //
-// Before it reports log positions, it waits for any requested commits and flushes the log to disk.
+// Before reporting positions, firstResponse waits until the commits in q.Await have arrived, and flushes the
+// log to disk.
 func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (Response, error) {
 	if q.Survey {
 		return Response{Inventory: a.Inventory(ctx)}, nil
@@ -108,9 +109,9 @@ func (a *Responder) firstResponse(ctx context.Context, from string, q Request) (
 // acknowledge builds a response that reports which commits this node has on disk. The caller has already synced
 // the log.
 //
-// During an election, a node promises to stop acknowledging commits to the old primary. [dbfile.Gate] is the
-// lock that enforces this promise. If the request names an epoch, acknowledge holds that lock while it reads
-// the log positions, so that no new promise can complete in between.
+// During an election, a node promises to stop acknowledging the old primary's commits. A primary's request
+// therefore carries its epoch, which acknowledge checks against [dbfile.Gate]. It holds the Gate while reading
+// the log positions, so that no promise can complete between the check and the read.
 func (a *Responder) acknowledge(q Request, names []string, compare func(*Ends)) (Response, error) {
 	if q.Epoch != 0 {
 		release, err := a.Shared.Gate.Enter(walstream.Epoch(q.Epoch))

@@ -74,8 +74,9 @@ func (r *Roles) Current() cluster.Role {
 
 // Reported returns the role that users and load balancers see.
 //
-// A new primary appears as a candidate until its databases are writable. If an application connected earlier,
-// its SQLite connection would stay read-only.
+// A new primary appears as a candidate until its databases are writable. Otherwise, an application might open a
+// database while it is still read-only. SQLite would keep that connection read-only even after the file became
+// writable.
 func (r *Roles) Reported() api.Role {
 	if r.Config.Witness {
 		return api.RoleWitness

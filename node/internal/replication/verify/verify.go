@@ -84,9 +84,10 @@ type verifyResponse struct {
 	// Position is the last position in the node's log at or before the commit being verified. The primary
 	// compares it with its own.
 	//
-	// A log that starts after that commit is no sign of damage, so the node then reports the expected position.
+	// If the node's log starts after that commit, the node echoes the position from the primary's request. A
+	// short log is no sign of damage.
 	Position string `json:"position"`
-	// Sums combines the checksums that the node has stored for all pages of its replica. It describes the
+	// The Sums field is the XOR of the stored checksums of all pages in the node's replica. It describes the
 	// replica at the position in the At field.
 	Sums string `json:"sums"`
 	// At is the position of the replica when the node computed its checksum for this response.
@@ -245,7 +246,7 @@ func (v *Verifier) collectState(ctx context.Context, request verifyRequest) (ver
 	at, _ := v.Shared.TXLog.Floor(d.Name, goal)
 	if first := v.Shared.TXLog.First(d.Name); at.IsZero() && !first.IsZero() {
 		// This node's log starts after the commit being verified, as can happen after a repair. That is no sign
-		// of damage, so report the expected position to avoid a false mismatch.
+		// of damage. Echo the position from the primary's request, so that the primary sees no mismatch.
 		//
 		// The primary still verifies the replica's checksum.
 		at = goal

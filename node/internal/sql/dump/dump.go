@@ -193,9 +193,12 @@ func (d *dumper) rows(table string) error {
 // maxColumns is SQLite's default limit on the columns of a table, a result or an INSERT.
 const maxColumns = 2000
 
-// storedColumns returns the quoted names of the table's columns, omitting generated ones. If the table has a
-// rowid that is not its primary key, the rowid comes first. The rowid is omitted if columns use all three of
-// its names (rowid, _rowid_, oid), or if the list already has maxColumns entries.
+// storedColumns returns the quoted names of the table's columns, omitting generated ones.
+//
+// The list starts with the table's rowid, if it has one, except in these cases:
+//   - The rowid is the primary key.
+//   - Other columns use all three names rowid, _rowid_ and oid.
+//   - The list already has maxColumns entries.
 func (d *dumper) storedColumns(table string) ([]string, error) {
 	const nameField, keyField, hiddenField = 1, 5, 6 // column indexes in the result of PRAGMA table_xinfo
 	info, err := d.all("PRAGMA main.table_xinfo(" + quoteName(table) + ")")

@@ -14,8 +14,9 @@ import (
 type budget struct {
 	mu   sync.Mutex
 	used int
-	// overdrawn is the one response that may currently exceed the memory budget, or nil. Letting one response
-	// finish prevents all of them from waiting for each other.
+	// overdrawn is the one response that may currently exceed the memory budget, or nil. Without this
+	// exception, unfinished responses could fill the budget and then deadlock, each waiting for another to free
+	// memory.
 	overdrawn *reservation
 	// released is created when a response cannot reserve memory. It is closed and reset to nil when another
 	// response releases its bytes.
@@ -30,8 +31,8 @@ type reservation struct {
 	reserved int
 }
 
-// add counts n more bytes toward the response's size. It never waits. It returns false if the bytes do not fit
-// in the memory budget and another response is already exceeding that budget.
+// add counts n more bytes toward the response's size, without waiting. It returns false if the memory budget
+// has no room for them. To prevent deadlock, one response at a time may exceed the budget.
 func (r *reservation) add(n int) bool {
 	if r.used+n > r.reserved+freeResponse && r.reserve(n) != nil {
 		return false

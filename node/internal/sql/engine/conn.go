@@ -111,7 +111,8 @@ func (c *conn) fenced() bool { return !c.readonly && C.connection_read_only(c.c)
 // takeCommits returns the number of commits since the last call. It also detects commits outside WAL mode,
 // which SQLite's WAL hook misses.
 //
-// A missed commit would be acknowledged to the client before it is durable.
+// The node uses the count to decide whether to wait for durability before it responds, so no commit may be
+// missed.
 func (c *conn) takeCommits() int {
 	n, committing := int(c.c.commits), c.c.committing != 0
 	c.c.commits, c.c.committing = 0, 0
@@ -143,10 +144,10 @@ func (c *conn) total() int64 { return int64(c.c.total + c.c.total_offset) }
 // changes returns the number of rows changed by the connection's last INSERT, UPDATE or DELETE.
 func (c *conn) changes() int64 { return int64(c.c.changes) }
 
-// ownChanges makes the SQL function changes() return this connection's real count, instead of a count restored
-// from the client's previous request.
+// Clients share pooled connections, so the SQL function changes() initially returns a count saved from the
+// client's previous request. ownChanges makes it return this connection's real count instead.
 //
-// Call it after an INSERT, UPDATE or DELETE, even if no row changed.
+// Call ownChanges after an INSERT, UPDATE or DELETE, even if no row changed.
 func (c *conn) ownChanges() { c.c.inherit_changes = 0 }
 
 // restore loads a client's session (counters and pragma settings) into the connection, replacing the previous

@@ -17,8 +17,8 @@ type Cursor interface {
 	Stream() io.Writer
 }
 
-// flushSize is how many bytes of rows a streamed response buffers before sending them. It is low enough that a
-// stream of small rows rarely needs to reserve memory.
+// flushSize is how many bytes of rows a streamed response buffers before sending them. A response may use
+// freeResponse bytes without drawing on the shared memory budget, so flushSize stays below that amount.
 const flushSize = freeResponse * 3 / 4
 
 // cursor encodes the results of a batch of statements as one JSON entry per line. Requests other than cursor
@@ -105,15 +105,16 @@ func (r *request) flushRows(s *stmt, deadline time.Time) error {
 
 // canStream reports whether a request's rows can be sent as they are produced.
 //
-// Only a batch of read-only queries qualifies. A streamed response sends the client's session state first, so
-// the statements must not change that state.
+// Only a batch of read-only queries qualifies. A streamed response starts with the token that encodes the
+// client's session state for its next request. The statements run after that token is sent, so they must not
+// change the state.
 func (r *request) canStream(p *hrana.Pipeline) bool {
 	if len(p.Requests) != 1 || p.Requests[0].Batch == nil || r.lost != nil {
 		return false
 	}
-	// This session has its own SQLite connection, which may be writable. With no transaction open, even a query
-	// could commit a change through an SQL function. Do not stream, because a streamed response cannot report a
-	// commit.
+	// This session's SQLite connection may be writable, so outside a transaction even a query could commit a
+	// change through an SQL function. The node must learn of a commit to make it durable, but a streamed
+	// response cannot report one. Do not stream.
 	if r.conn != nil && !r.inTransaction() {
 		return false
 	}
@@ -137,7 +138,7 @@ func (r *request) canStream(p *hrana.Pipeline) bool {
 // streamCursor runs a batch of queries and sends their rows to the client as they are produced, with no size
 // limit. It returns errBusy if too many queries are already streaming.
 //
-// In either case, it releases the client's session for the next request.
+// Even on error, it hands the client's session state back to the server for that client's next request.
 func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 	s := r.server
 	if !r.trySlot(s.cursors) {
@@ -146,9 +147,9 @@ func (r *request) streamCursor(p *hrana.Pipeline, rows Cursor) error {
 		return errBusy
 	}
 	done := s.markStreaming(r.id)
-	// A switchover waits for all active requests, and streaming rows can take a long time, so stop counting
-	// this request as active. A request inside a transaction stays counted, because the switchover must let
-	// open transactions finish.
+	// A switchover waits for all active requests. This request only reads and may stream for a long time, so
+	// stop counting it as active. The exception is a request inside a transaction, because a switchover must
+	// let open transactions finish.
 	if !r.oldTxn {
 		s.addActive(-1)
 		defer s.addActive(1)

@@ -37,8 +37,8 @@ func (r *request) guardDrop(s *stmt, run func() error) error {
 	return err
 }
 
-// dropAlone runs a DROP TABLE statement and protects against accidental data loss in other tables, as through
-// ON DELETE CASCADE. If other tables may have changed, it returns an error, and the caller must roll back.
+// dropAlone runs a DROP TABLE statement. A drop can change rows in other tables, for example through ON DELETE
+// CASCADE. If that may have happened, dropAlone returns an error, and the caller must roll back.
 func dropAlone(s *stmt, run func() error) error {
 	c := s.c
 	before := c.total()
@@ -52,7 +52,8 @@ func dropAlone(s *stmt, run func() error) error {
 		return nil
 	}
 	// Foreign key actions changed some rows, but perhaps only in the dropped table itself. Undo the drop and
-	// count the table's rows. If there were no more changes than rows, the drop is harmless.
+	// count that table's rows. Deleting each row counts as one change, so changed <= rows means that no other
+	// table was affected.
 	if err := c.exec("ROLLBACK TO lsnode_drop"); err != nil {
 		return err
 	}
@@ -61,9 +62,9 @@ func dropAlone(s *stmt, run func() error) error {
 		return err
 	}
 	alone := changed <= rows
-	// The number of changes can exceed the table's row count even if no other table changed. For example, a row
-	// that is set to NULL and then deleted counts twice. So check directly whether other tables can be
-	// affected.
+	// A foreign key from the dropped table to itself can inflate the change count. With ON DELETE SET NULL, one
+	// row can be updated and then deleted, which counts twice. So if the count is too high, check directly
+	// whether the drop can affect other tables.
 	if !alone {
 		if alone, err = isolated(c, s.dropped); err != nil {
 			return err

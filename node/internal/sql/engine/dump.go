@@ -33,8 +33,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	out.to, out.deadline = rows.Stream(), start.Add(limit)
 	r.conn.limit(limit, 0)
 	defer r.conn.unlimit()
-	// Ignore the error: dump.Write reports a read error in the text, and a write error means that the client is
-	// gone or has stopped reading.
+	// Ignore the error. If reading the database fails, dump.Write appends the cause to the dump as an SQL
+	// comment. If sending fails, the client is gone or has stopped reading.
 	_ = dump.Write(out, func(sql string, row func([]any) error) error {
 		err := r.conn.query(sql, row)
 		if err != nil && time.Since(start) >= limit {
@@ -45,8 +45,8 @@ func (s *Server) streamDump(ctx context.Context, t worker.Task, rows Cursor) err
 	return nil
 }
 
-// stallGrace is how long a write may block once a dump's time is up. It lets a client that is still reading
-// receive the SQL comment that reports the timeout.
+// stallGrace is how long a write to the client may block after a dump has timed out. It lets a client that is
+// still reading receive the SQL comment that reports the timeout.
 const stallGrace = 100 * time.Millisecond
 
 // deadlineWriter stops waiting for a client that does not read. If a Write is still blocked after the deadline,

@@ -184,8 +184,8 @@ func TestCommitsAreCounted(t *testing.T) {
 	c.want("1 7", "SELECT count(*), (SELECT user_version FROM pragma_user_version) FROM u")
 }
 
-// TestStreamGoesOn checks that a client's session state persists between requests. PRAGMA foreign_keys persists
-// even if a different server handles the next request.
+// TestStreamGoesOn checks that a client's session state persists between requests. The client sends its PRAGMA
+// foreign_keys setting in a token with each request, so even a different server applies that setting.
 func TestStreamGoesOn(t *testing.T) {
 	c := newClient(t)
 	c.want("3", "INSERT INTO t(name) VALUES('three')", "SELECT last_insert_rowid()")
@@ -299,10 +299,10 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// A client can save SQL text on the server and reuse it in later requests.
+// A client can save SQL text on one node and reuse it there in later requests.
 //
-// If the client has write permission, a later request might write with that text. A follower therefore refers
-// the client to the primary, unless the text is needed for only one request.
+// A client with write permission might use the text to write, so the text must be saved on the primary. A
+// follower refers such a client to the primary, unless the same request also closes the session.
 func TestStoredSQL(t *testing.T) {
 	c := newClient(t)
 	id, sql := int32(1), "SELECT count(*) FROM t"

@@ -64,8 +64,8 @@ var (
 // buildTags enable the SQLite features in optionalFeatures.
 const buildTags = "sqlite_fts5,sqlite_math_functions,sqlite_dbstat"
 
-// optionalFeatures maps the compile-time options that need a build tag to the errors that SQLite reports
-// without them.
+// optionalFeatures lists the SQLite features that require a Go build tag. Each key is a SQLite compile-time
+// option. Its value matches the error that SQLite reports when the feature is missing.
 var optionalFeatures = map[string]*regexp.Regexp{
 	"ENABLE_FTS5":        regexp.MustCompile(`(?i)no such module: fts5(vocab)?$`),
 	"ENABLE_DBSTAT_VTAB": regexp.MustCompile(`(?i)no such (module|table): (main\.)?dbstat$`),
@@ -108,8 +108,8 @@ func (r *request) clientError(err error) *hrana.Error {
 	default:
 		e = &hrana.Error{Code: "SQLITE_ERROR", Message: err.Error()}
 	}
-	// Memory for a short error message was reserved in advance. A longer message must fit within both the
-	// maximum response size and the server's free memory.
+	// Memory for a short error message was reserved in advance. A longer message needs more. Replace it with a
+	// short notice if the response would become too large or the server lacks the memory.
 	if size := escapedLen(e.Message); size > resultSize && r.charge(size) != nil {
 		return &hrana.Error{Code: e.Code, Message: "the error message does not fit in the response"}
 	}

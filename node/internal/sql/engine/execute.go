@@ -68,7 +68,8 @@ func (r *request) execute(q *hrana.Stmt) (*hrana.StmtResult, error) {
 // endsLostTransaction reports whether a statement just closes a transaction that was already aborted, as
 // ROLLBACK does. The caller must not pass such a statement to SQLite.
 //
-// As a side effect, it clears the abort error if the statement acknowledges the abort.
+// Such a statement clears r.lost, the error that records the abort. BEGIN also clears r.lost if SQLite itself
+// rolled the transaction back.
 func (r *request) endsLostTransaction(c control) bool {
 	switch {
 	case r.lost == nil:

@@ -61,11 +61,11 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 	c.want("E9 text", "SELECT hex('\xe9'), typeof('\xe9') AS t")
 }
 
-// A single request can commit a read-only transaction on a follower and then write. It is normally forwarded to
-// the primary.
+// A client has a read-only transaction open on a follower. Its next request contains COMMIT and then a write.
+// The follower forwards that request to the primary.
 //
-// The exception is a request that first reads within the transaction. The primary could not repeat that read,
-// so the write fails.
+// If the request reads before the COMMIT, the write fails instead. The read needs the transaction's snapshot,
+// which exists only on the follower.
 func TestWriteAfterReadOnly(t *testing.T) {
 	c := newClient(t)
 	c.task.Primary = false

@@ -21,8 +21,8 @@ const (
 	// maxWriters is the number of running or queued write requests, across all databases, at which new writers
 	// are rejected. Requests that continue a transaction are exempt.
 	maxWriters = 1024
-	// maxLarge is how many reads with large responses may run in addition to the usual limit on concurrent
-	// reads. It keeps reads that wait for memory from blocking small reads.
+	// A read with a large response may have to wait for memory. Up to maxLarge such reads stop counting toward
+	// maxRunning, so that small reads can still run.
 	maxLarge = 16
 	// maxOpen limits how many SQLite connections all idle clients together may hold. The one client per
 	// database that holds the write lock is exempt.
@@ -59,8 +59,8 @@ const (
 	memoryWait = 10 * time.Second
 )
 
-// budgetFor returns the size in bytes of the memory budget that responses share. SQL saved with store_sql has a
-// separate limit of the same size.
+// budgetFor returns the size in bytes of the memory budget that all SQL responses share. Clients can also save
+// SQL text on the server for reuse. That text has a separate limit of the same size.
 func budgetFor(t worker.Task) int {
 	if t.Limits.Memory <= 0 {
 		return math.MaxInt / budgetShare
@@ -75,8 +75,8 @@ type timeouts struct{ idle, total time.Duration }
 // timeoutsFor returns the idle and total timeouts for a transaction, or for a single statement if no
 // transaction is open.
 //
-// Writes block other writers, so their defaults can be stricter than those for reads. A limit that the client
-// requests overrides both timeouts.
+// A write blocks other writers, so it gets exactly the configured limits. A read gets at least 30 seconds. If
+// the client requests a time limit, that limit overrides both timeouts.
 func timeoutsFor(t worker.Task, open, writes bool) timeouts {
 	l := timeouts{idle: max(30*time.Second, t.Limits.Idle), total: max(5*time.Minute, t.Limits.Time)}
 	if !open {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// An SQL request notices if the database file was replaced before the request arrived. Requests that arrive
+// If the database file is replaced, every SQL request that arrives afterward must notice. Requests that arrive
 // together share one check of the file.
 func TestObservationIsNotOlderThanRequest(t *testing.T) {
 	var p pool

@@ -52,8 +52,9 @@ func (p *pool) setMemory(bytes int64) {
 
 // observation caches the result of calling stat on a database's files.
 //
-// The arrival field is the sequence number of the request that made those calls. Requests with the same or a
-// lower number had already arrived by then, so they can reuse the result.
+// Requests are numbered in order of arrival, and the arrival field is the number of the request that called
+// stat. A request with the same or a lower number can reuse the result, because the result is newer than that
+// request.
 type observation struct {
 	path    string
 	files   fileIDs
@@ -62,8 +63,9 @@ type observation struct {
 
 // observe returns the device and inode numbers of a database file and its -wal and -shm files.
 //
-// Calling stat on them costs almost as much as a small query, so results are cached. A request never gets a
-// result from before its arrival. An arrival number of zero bypasses the cache.
+// Results are cached, because calling stat costs almost as much as a small query. The arrival parameter is the
+// request's sequence number. It ensures that a cached result is never older than the request. Zero bypasses the
+// cache.
 func (p *pool) observe(path string, arrival uint64) fileIDs {
 	if o := p.observed.Load(); o != nil && arrival != 0 && o.arrival >= arrival && o.path == path {
 		return o.files
@@ -80,7 +82,8 @@ func (p *pool) observe(path string, arrival uint64) fileIDs {
 // get returns a read-only or writable connection to the database at path. It reuses an idle connection if
 // possible, but first checks that the database's files have not been replaced.
 //
-// Requests with the same nonzero arrival number can share that check.
+// The arrival parameter is the request's sequence number, or zero if unknown. Requests that arrive together
+// have the same number and can share one check.
 func (p *pool) get(path string, write bool, arrival uint64) (*conn, error) {
 	files := p.observe(path, arrival)
 	p.mu.Lock()

@@ -75,8 +75,9 @@ func TestSessionsAreSeparate(t *testing.T) {
 		moved.want(value, read)
 	}
 	a.want("", "PRAGMA case_sensitive_like = ON")
-	// One client's case_sensitive_like must not leak to another client. The pragma replaces SQLite's LIKE with
-	// a version that indexes cannot use, so a leak would make this CREATE INDEX fail.
+	// One client's case_sensitive_like must not leak to another client. The pragma redefines the LIKE function,
+	// and SQLite does not allow the redefined function in an index expression. A leak would therefore make this
+	// CREATE INDEX fail.
 	b.want("", "CREATE INDEX o ON t(name LIKE 'o%')")
 	b.want("", "DROP INDEX o")
 	a.baton = ""

@@ -19,9 +19,9 @@ type writeQueue struct {
 	users int
 }
 
-// startsAsWriter reports whether a client's list of statements should be scheduled as a writer from the start.
-// That is the case if a write comes before any SELECT or other query, judging by keywords. It returns false on
-// a follower, or if the client lacks write permission.
+// startsAsWriter reports whether a request should join the write queue immediately, instead of starting as a
+// read. It should if its statements contain a write before any query, judging by keywords. The result is false
+// on a follower, or if the client lacks write permission.
 func (r *request) startsAsWriter(p *hrana.Pipeline) bool {
 	if !r.task.Primary || !r.task.Write {
 		return false
@@ -67,8 +67,9 @@ func (r *request) schedule(p *hrana.Pipeline) error {
 	}
 }
 
-// trySlot takes a slot of semaphore without blocking, and reports whether it succeeded. On success it
-// releases the slot that the request held before, if any.
+// trySlot takes a slot of semaphore without blocking, and reports whether it succeeded. A request counts
+// against only one concurrency limit at a time, so on success trySlot releases any slot held in another
+// semaphore.
 func (r *request) trySlot(semaphore chan struct{}) bool {
 	select {
 	case semaphore <- struct{}{}:
@@ -87,10 +88,11 @@ func (r *request) releaseSlot() {
 	}
 }
 
-// joinQueue adds the request to its database's queue of writers. A request that started as a read stops
-// counting as one.
+// joinQueue adds the request to its database's queue of writers. If the request started as a read, it gives up
+// its slot among the concurrent reads.
 //
-// It returns false if too many writers are queued, unless the request continues a transaction.
+// joinQueue returns false if too many writers are queued. A request that continues a transaction is always
+// admitted.
 func (r *request) joinQueue() bool {
 	if r.queue != nil {
 		return true
@@ -153,8 +155,8 @@ func (r *request) waitInQueue() error {
 		draining = r.server.draining
 	}
 	start := time.Now()
-	// A client can set a very long busy timeout. Limit the wait to the time allowed for a write transaction, or
-	// to the default busy timeout if that is longer.
+	// A client can set a very long busy timeout, so cap the wait for other writers. The cap is the longer of
+	// two durations: the default busy timeout and the time limit of a write transaction.
 	ctx, cancel := context.WithTimeout(r.ctx, min(chosen.busyTimeout(), max(defaultBusyTimeout, timeoutsFor(r.task, true, true).total)))
 	defer cancel()
 	select {

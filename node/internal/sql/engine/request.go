@@ -110,13 +110,14 @@ func (r *request) isAutocommit() bool { return (r.lost == nil || r.rolledBack) &
 // canMove reports whether the request can be aborted here and repeated from its start on the primary.
 func (r *request) canMove() bool { return !r.cannotMove && !r.oldTxn && r.commits == 0 }
 
-// mustForwardWrites reports whether this node is a follower that should rerun the request on the primary if it
-// writes. The client must have write permission, and the request must be safe to repeat.
+// mustForwardWrites reports whether a write statement should abort this request, so that the whole request is
+// repeated on the primary. That requires three things: this node is a follower, the client has write
+// permission, and the request is safe to repeat.
 func (r *request) mustForwardWrites() bool { return !r.task.Primary && r.task.Write && r.canMove() }
 
-// prepareError returns the error to report for a statement that could not be prepared. That is normally err. On
-// a follower it is errNeedsPrimary, provided that the whole request can be repeated on the primary, which may
-// have a newer schema.
+// prepareError returns the error to report for a statement that could not be prepared. That is normally err.
+// However, the statement may have failed because a follower's schema is out of date. A follower therefore
+// returns errNeedsPrimary if the request can be repeated on the primary.
 func (r *request) prepareError(err error) error {
 	if r.task.Primary || !r.canMove() {
 		return err
@@ -204,14 +205,14 @@ func (r *request) reserve(n int) bool {
 	if r.memory.add(n) {
 		return true
 	}
-	// This request must wait for memory. If possible, stop counting it against the usual limit on concurrent
-	// reads, so that a small read can run meanwhile.
+	// This request must wait for memory. Move it to the separate semaphore for large reads, if that semaphore
+	// has room. This frees a regular slot, so that a small read can run meanwhile.
 	if r.slot == r.server.running {
 		r.trySlot(r.server.large)
 	}
 	wait := memoryWait
-	// This request is blocking the database's other writers, so wait no longer than a write transaction may be
-	// idle.
+	// While this request waits for memory, it blocks the database's other writers. Cap the wait at the idle
+	// timeout of a write transaction.
 	if r.turn != nil {
 		wait = min(wait, timeoutsFor(r.task, true, true).idle)
 	}

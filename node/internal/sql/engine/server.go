@@ -18,8 +18,8 @@ type Server struct {
 
 	running chan struct{} // semaphore that limits the read requests that are running
 	waiting chan struct{} // semaphore that limits the read requests that are waiting to run
-	// large is a separate semaphore for reads that have had to wait for memory, so that they do not block small
-	// reads.
+	// A read that must wait for memory tries to move from the running semaphore to this one. That frees a slot
+	// in running, so that small reads can proceed.
 	large    chan struct{}
 	cursors  chan struct{} // semaphore for streaming cursors
 	dumps    chan struct{} // semaphore for dumps
@@ -114,10 +114,10 @@ func (r *request) serve(p *hrana.Pipeline, rows Cursor, out *Outcome) (err error
 		return err
 	}
 	r.oldTxn = r.inTransaction()
-	// A read-only client may have saved SQL text on this node for reuse. The primary lacks that text, so do not
-	// forward the request there.
+	// Do not forward the request to the primary if a read-only client has saved SQL text on this node for
+	// reuse. The primary lacks that text.
 	//
-	// Clients that may write normally save their text on the primary in the first place.
+	// A client with write permission is not affected, because its text is normally saved on the primary.
 	r.cannotMove = !r.write && len(r.texts) > 0
 	if err := r.admit(p); err != nil {
 		s.putBack(r.stream, r.task)
@@ -162,11 +162,11 @@ func (r *request) admit(p *hrana.Pipeline) error {
 	return nil
 }
 
-// undo restores the client's stream to its state before the request, so that the request can be retried.
+// undo prepares a client's session for a retry of the request. It releases the SQLite connection and restores
+// the session's earlier state.
 //
-// If the stream already had an SQLite connection, undo discards the stream instead, because that connection's
-// transaction and temporary objects are gone. A retry rebuilds the stream from the baton, the token that the
-// client sends with each request.
+// If that state included a connection, its transaction and temporary objects are now lost, so undo discards the
+// session instead. The retry rebuilds it from the baton, the token that the client sends with each request.
 func (r *request) undo(before stream) {
 	r.disconnect()
 	if before.conn == nil {

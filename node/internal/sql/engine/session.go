@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/node/sql/hrana"
 )
 
-// session is the state of a client's connection. It is encoded in the baton, the token that the client sends
-// back with its next request. Any connection on any node can therefore restore this state.
+// session is the state that a client keeps between requests, such as its pragma settings. It is encoded in the
+// baton, the token that the client sends back with its next request. Any node can therefore restore this state
+// on any SQLite connection.
 type session struct {
 	counters
 	settings    settings
@@ -116,8 +117,8 @@ func sessionOf(b hrana.Baton) (s session) {
 			s.changes = parseCount(value)
 		case keyTotal:
 			s.total = parseCount(value)
-		// The client has set PRAGMA foreign_keys. Assume ON for now. For compatibility with older releases, OFF
-		// is encoded in a separate flag, which is applied after this loop.
+		// This key shows only that the client has set PRAGMA foreign_keys, so start with ON. For compatibility
+		// with older releases, the value OFF is carried in b.NoKeys, which is applied after this loop.
 		case foreignKeys:
 			s.settings = s.settings.with(foreignKeys, "1")
 		default:

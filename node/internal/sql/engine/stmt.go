@@ -115,8 +115,8 @@ func (c *conn) prepareSingle(sql string) (*stmt, error) {
 // prepareCached is like prepareSingle, but reuses statements. The caller calls [stmt.release].
 func (c *conn) prepareCached(sql string) (*stmt, error) {
 	if s := c.cache[sql]; s != nil {
-		// In case this statement starts a transaction, pick up schema changes now. The check for them is
-		// skipped inside a transaction.
+		// This statement may start a transaction, and checkSchema does nothing inside a transaction. So reload
+		// a changed schema now.
 		if s.kind == kindTransaction {
 			c.checkSchema()
 		}

@@ -23,8 +23,8 @@ type stream struct {
 	// conn is the client's SQLite connection, or nil. A request gets one when it needs one. Between requests,
 	// it is retained only for an open transaction or temporary objects.
 	conn *conn
-	// turn is the database's queue of writers while this client has the exclusive right to write. Otherwise it
-	// is nil.
+	// Writers of a database take turns through a queue. The turn field points to that queue while it is this
+	// client's turn to write, and is nil otherwise.
 	turn *writeQueue
 	// begun is the time from which the time limit is measured: the start of the transaction, or of its first
 	// write once it has written.
@@ -32,8 +32,8 @@ type stream struct {
 
 	// The lost field says why the client's transaction was aborted, or is nil.
 	//
-	// Further statements normally fail with this error until the client sends ROLLBACK. This keeps the rest of
-	// the transaction from being committed one statement at a time.
+	// Further statements normally fail with this error until the client sends ROLLBACK. Otherwise, the
+	// transaction's remaining statements would run in autocommit mode, and each would be committed on its own.
 	lost *hrana.Error
 	// rolledBack is set if SQLite itself aborted the transaction. As on a local connection, the client may then
 	// run queries or BEGIN a new transaction without sending ROLLBACK first.
@@ -114,8 +114,8 @@ func (s *Server) checkOut(ctx context.Context, text string, t worker.Task) (*str
 	return st, nil
 }
 
-// take removes a client's session from the server's map and returns it. It returns nil unless the ID, the
-// database and the write permission all match.
+// take removes the client session with the given ID from the server's map and returns it. It returns nil if the
+// session is missing, or if its database or write permission differs from the task's.
 //
 // If the session is busy streaming rows, the returned channel signals when to retry.
 func (s *Server) take(id string, t worker.Task) (_ *stream, inUse <-chan struct{}) {
@@ -135,18 +135,19 @@ func (s *Server) removeLocked(st *stream) {
 	st.expiry.Stop()
 }
 
-// checkIn releases a client's stream after a request. It returns a baton, the token with which the client
-// resumes the stream. It returns nil if the stream is closed.
+// checkIn releases a client's session after a request. It returns a baton, the token with which the client
+// resumes the session, or nil if the session is closed.
 //
-// The server stores the stream only if the baton alone is not enough to rebuild it.
+// The server stores the session only if it has an SQLite connection, an aborted transaction or saved SQL text.
+// Any other session can be rebuilt from the baton.
 func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	s.settle(st)
 	if st.closed {
 		return nil
 	}
 	retain := st.conn != nil || st.lost != nil || len(st.texts) > 0
-	// Route the client's next request to this node if its session is stored here. Do the same if the client has
-	// changed rows, so that it reads its own writes.
+	// Route the client's next request back to this node if its session is stored here. Do the same if the
+	// client has changed rows, because another node might not have those changes yet.
 	node := ""
 	if retain || st.rowID != 0 || st.total != 0 {
 		node = t.Node
@@ -160,8 +161,9 @@ func (s *Server) checkIn(st *stream, t worker.Task) *string {
 	return &text
 }
 
-// putBack releases a client's stream after a request. Unlike [Server.checkIn], it issues no new baton, the
-// token that resumes the stream. The client keeps using its old baton.
+// putBack releases a client's session after a request that was rejected, undone or streamed. Unlike
+// [Server.checkIn], it issues no new baton, the token that resumes the session. The client keeps using its old
+// baton.
 func (s *Server) putBack(st *stream, t worker.Task) {
 	s.settle(st)
 	if st.id != "" {
@@ -186,8 +188,9 @@ func (s *Server) settle(st *stream) {
 
 // retain stores a client's session until its next request or an idle timeout.
 //
-// To stay within the server's limits, it may take an SQLite connection away from an idle session, or discard
-// the longest-idle sessions that have none.
+// If idle sessions hold too many SQLite connections, one session loses its connection and any open transaction.
+// If the stored sessions exceed their count or size limit, the longest-idle ones without a connection are
+// discarded.
 func (s *Server) retain(st *stream, t worker.Task) {
 	live := streamTTL
 	if st.inTransaction() {
@@ -223,11 +226,11 @@ func (s *Server) storeLocked(st *stream, live time.Duration) {
 	st.expiry = time.AfterFunc(live, func() { s.expire(id, since, live) })
 }
 
-// excessConnLocked picks an idle session to evict from its SQLite connection, or returns nil if the maxOpen
-// limit is not exceeded.
+// excessConnLocked picks an idle session that must give up its SQLite connection, or returns nil if the maxOpen
+// limit is not exceeded. It prefers read-only connections, longest idle first.
 //
-// Sessions with read-only connections go first, longest idle first. A session that holds the write lock is
-// exempt, because there is at most one per database.
+// A session that holds the write lock is never picked. Such sessions need no limit, because each database has
+// only one write lock.
 func (s *Server) excessConnLocked(added *stream) *stream {
 	counts := func(st *stream) bool { return st.conn != nil && !st.conn.writing() }
 	if !counts(added) || len(s.streams) <= maxOpen {

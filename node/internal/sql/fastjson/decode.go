@@ -261,8 +261,9 @@ func (m *members) next() bool {
 	return !m.d.failed
 }
 
-// The once method rejects a duplicate field in a JSON object, which leaves the message to encoding/json. The
-// argument identifies the field as a bit index from 0 to 7.
+// The once method records that a field of a JSON object has been seen. A duplicate field makes this fast
+// decoder fail, and the caller then falls back to encoding/json. The field parameter is a bit index from 0 to
+// 7.
 func (m *members) once(field uint8) {
 	if m.seen&(1<<field) != 0 {
 		m.d.fail()

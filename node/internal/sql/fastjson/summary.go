@@ -12,8 +12,8 @@ type Summary struct {
 	// Seen is the highest transaction ID that the client says it has seen, or 0. It comes from the request's
 	// replication_index fields.
 	Seen uint64
-	// Writes reports that a statement looks like a write. It is only a hint: SQLite decides when the statement
-	// is prepared.
+	// The Writes field is true if a statement looks like a write. It is only a hint. The definite answer comes
+	// later, when SQLite prepares the statement.
 	Writes bool
 	// Values is the approximate number of JSON values, which determines the memory needed to decode the
 	// request.

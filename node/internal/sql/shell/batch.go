@@ -23,10 +23,12 @@ func (b batch) onlyQueries() bool {
 
 var deferredBegin = regexp.MustCompile(`(?i)^BEGIN(\s+DEFERRED)?(\s+TRANSACTION)?\s*;$`)
 
-// split divides statements into batches, one per request. The bool says whether a transaction is already open.
+// split divides statements into batches, one per request. The open parameter is true if a transaction is
+// already open.
 //
 // Queries are batched apart from other statements, so that their results can be streamed. A transaction that
-// writes stays in one piece, so that printing results does not hold up other writers.
+// writes is never split. Otherwise, it would hold the write lock while the shell prints results between
+// requests.
 //
 // A complete deferred transaction without writes is marked read-only, so that a replica can run it.
 func split(statements []statement, open bool) (batches []batch) {

@@ -97,8 +97,9 @@ func TestCtrlCCancelsQuery(t *testing.T) {
 	}
 }
 
-// An open transaction survives a rotation of the authentication token. The node rolls back transactions whose
-// token is revoked, so the shell presents the new token without waiting for user input.
+// An open transaction survives a rotation of the authentication token. When the old token is revoked, the node
+// rolls back transactions that still use it. To prevent that, the shell sends the node a request with the new
+// token, even while the user is idle.
 func TestShellFollowsRotation(t *testing.T) {
 	n := startNode(t, "")
 	n.client.TokenFile = filepath.Join(t.TempDir(), "token")

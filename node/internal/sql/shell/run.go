@@ -26,8 +26,9 @@ var errAbandoned = errors.New("the transaction was interrupted by a failed reque
 type statementError struct {
 	at  statement
 	err error
-	// lastUnknown is the last statement of a failed request whose changes may or may not have been committed.
-	// The at field is then the request's first statement. For other failures, lastUnknown is nil.
+	// When a request fails, it can be unknown whether its statements were committed. In that case,
+	// statementError.at is the request's first statement and lastUnknown is its last. For other failures,
+	// lastUnknown is nil.
 	lastUnknown *statement
 }
 
@@ -136,8 +137,8 @@ func (r *run) send(ctx context.Context, b batch, outcomes []outcome) error {
 		switch {
 		case e.Type == "step_error" && e.Error != nil && e.Error.Code == hrana.OutcomeUnknown:
 			return e.Error
-		// This entry comes from a probe, an extra query that the shell marked to run only outside a
-		// transaction. Any result, even an error, shows that no transaction is open.
+		// A probe is an extra query that the shell adds to a batch. The server skips the probe inside a
+		// transaction. Any result from the probe, even an error, therefore shows that no transaction is open.
 		case current.probe:
 			o.autocommit = true
 		case e.Type == "step_begin":

@@ -26,8 +26,8 @@ const (
 	kindBegin    // BEGIN or SAVEPOINT
 	kindCommit   // COMMIT or END
 	kindRollback // ROLLBACK, but not to a savepoint
-	// kindRelease covers two statements: RELEASE and ROLLBACK TO. Either can leave the transaction open, but
-	// releasing the outermost savepoint commits it.
+	// kindRelease is RELEASE or ROLLBACK TO, the statements that act on an existing savepoint. Neither ends the
+	// transaction, except that releasing the outermost savepoint can commit it.
 	kindRelease
 	kindDot // a shell command such as .schema
 )

@@ -57,7 +57,8 @@ func startNode(t *testing.T, schema string) *testNode {
 	return n
 }
 
-// serve runs a request. It answers a cursor request with entries that it derives from the batch's results.
+// serve runs the SQL in an HTTP request and writes the response. For the /cursor endpoint, it converts the
+// results to that endpoint's format, a sequence of JSON lines.
 func (n *testNode) serve(w http.ResponseWriter, r *http.Request, body string) {
 	form := hrana.FormPipeline
 	if strings.HasSuffix(r.URL.Path, "/cursor") {

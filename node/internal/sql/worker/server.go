@@ -22,9 +22,11 @@ type Handler interface {
 	Forget(path string)
 }
 
-// Responder sends the response to one call. A handler either calls Send once, or streams query rows or a dump
-// with Write and then calls End. For a long response, the methods block while the node's client is not reading.
-// A Responder is not safe for concurrent use.
+// Responder sends the worker process's response to one call from the node. A handler either calls Send once, or
+// streams with Write and then calls End.
+//
+// The node relays the response to an SQL client. If that client stops reading a long response, the methods
+// block. A Responder is not safe for concurrent use.
 type Responder interface {
 	// Send sends a complete response. The caller must not modify body afterwards.
 	Send(status int, commits bool, body []byte)
@@ -170,8 +172,8 @@ func (w *reply) Send(status int, commits bool, body []byte) {
 	_ = w.sendChunk(head, body, false) // fails only if the node has abandoned the call or disconnected
 }
 
-// cursorHead is the header of a streamed response, whose length is unknown. It reports no commits, because only
-// read-only requests are streamed.
+// cursorHead is the header of a streamed response, whose length is unknown. Its Commits field is false, because
+// only read-only requests are streamed.
 var cursorHead = Head{Status: http.StatusOK, Length: -1}
 
 // Write implements [Responder].

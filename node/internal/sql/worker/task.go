@@ -10,8 +10,8 @@ import (
 
 // Task holds the parameters that the node sets for running a pipeline.
 type Task struct {
-	// Node is the ID of this node. The worker can put it into a baton, the token that a client sends with its
-	// next request. That routes the request back here.
+	// Node is the ID of the node that runs this task. The ID can be included in the baton, a token that the
+	// client sends with its next request. That request is then routed to the same node.
 	Node string
 	Path string // Path of the database file.
 	// Primary is set if this node is the primary. Otherwise, writes are rejected or referred to the primary
@@ -24,10 +24,11 @@ type Task struct {
 	// replaces the node's idle and total timeouts, for both reads and writes.
 	Time   time.Duration
 	Limits Limits
-	// Arrival is a sequence number that [Serve] assigns to incoming tasks. Tasks that arrive together get the
-	// same number, and zero means unknown.
+	// Arrival is a sequence number that [Serve] assigns to incoming tasks, or zero if unknown. Tasks that
+	// arrive together get the same number.
 	//
-	// It lets waiting tasks share one check for replaced database files.
+	// A task must check whether its database file has been replaced. It can reuse the check of a task with the
+	// same or a higher number.
 	Arrival uint64
 }
 

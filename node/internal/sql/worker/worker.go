@@ -42,8 +42,8 @@ const (
 // Worker manages a node's SQL process. Set its exported fields before use. It is safe for concurrent use.
 type Worker struct {
 	Command []string // command line of a program that calls engine.Main
-	// Group is called with the process group ID when a process starts. It is called with 0 when the process has
-	// exited, before that ID can be reused.
+	// The Group callback receives the process group ID of the SQL worker process when that process starts. It
+	// receives 0 when the process has exited, before the ID can be reused.
 	Group   func(pgid int)
 	Output  io.Writer // receives the process's standard error
 	Started func()    // called each time a process starts
@@ -66,8 +66,8 @@ type child struct {
 	used     bool // the process has had work since idleTimer was last set
 	draining bool // only pipelines that continue a transaction are accepted
 	drained  bool // set once Drain has stopped waiting for transactions; all pipelines are then rejected
-	// longestIdle is the longest transaction idle timeout of any request sent to this process. The process must
-	// be allowed to sit idle for at least that long.
+	// longestIdle is the longest transaction idle timeout of any request sent to this process. The node kills
+	// an unused process, but must wait at least this long so as not to end an open transaction early.
 	longestIdle time.Duration
 }
 
@@ -92,8 +92,9 @@ type Response struct {
 // Run sends a list of SQL requests to the worker process, starting the process if necessary. After any error
 // other than [ErrUnavailable], the SQL may or may not have taken effect.
 //
-// If the callback returns false, Run sends nothing and returns ErrUnavailable. The callback runs under the same
-// lock as Kill. To stop all SQL reliably, make the callback return false and then call Kill.
+// Run first calls allowed(). If that returns false, Run sends nothing and returns ErrUnavailable. To stop all
+// SQL reliably, make allowed() return false and then call [Worker.Kill]. This works because allowed() and Kill
+// run under the same lock.
 func (w *Worker) Run(ctx context.Context, t Task, pipeline []byte, allowed func() bool) (Response, error) {
 	l, k, err := w.admit(ctx, t, allowed)
 	if err != nil {
@@ -250,9 +251,10 @@ func (w *Worker) reapLocked() {
 	w.child = nil
 }
 
-// killIfIdle runs when the idle timer of the process l fires. If the process was used since the timer was set,
-// or a call is in flight, it restarts the timer. Otherwise it kills the process. The timer runs at least as long
-// as a transaction may be idle, so that killing the process does not end a transaction early.
+// killIfIdle runs when a worker process's idle timer fires. It restarts the timer if the process was used since
+// the timer was set, or if a call is in flight. Otherwise it kills the process.
+//
+// The new delay is at least the longest transaction idle timeout, so a kill does not end a transaction early.
 func (w *Worker) killIfIdle(l *child) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -127,7 +127,7 @@ func TestMemory(t *testing.T) {
 // When a primary steps down, an open transaction gets until a deadline to finish. Then the worker process is
 // killed, which releases the write lock.
 //
-// The test also checks that Run refuses a request if its callback returns false.
+// The test also checks that Run refuses a request once its caller reports that SQL is no longer allowed.
 func TestEnd(t *testing.T) {
 	b := newFixture(t)
 	if got, err := b.run("BEGIN IMMEDIATE"); err != nil || strings.Contains(got, `"error"`) {
