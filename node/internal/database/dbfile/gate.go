@@ -67,8 +67,11 @@ func (g *Gate) Refuses(epoch walstream.Epoch) bool {
 	return epoch < g.epoch
 }
 
-// WithEpoch returns a context that is canceled when [Gate.Promise] is called with a higher epoch, as happens
-// during an election. That keeps a stalled download from blocking Promise. The caller must call cancel.
+// WithEpoch returns a context that is canceled once an election makes the given epoch outdated. The caller must
+// call cancel.
+//
+// The election calls [Gate.Promise], which waits for transactions that are being applied. Without the
+// cancellation, a stalled download could block the election.
 func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.Context, cancel context.CancelFunc) {
 	ctx, stop := context.WithCancelCause(ctx)
 	done := make(chan struct{})
@@ -81,8 +84,8 @@ func (g *Gate) WithEpoch(ctx context.Context, epoch walstream.Epoch) (_ context.
 	return ctx, func() { stop(nil); <-done }
 }
 
-// await blocks until [Gate.Promise] has been called with an epoch higher than the given one. It returns false
-// if ctx is done first.
+// await blocks until the given epoch is outdated, meaning that [Gate.Promise] has announced a higher one. It
+// returns false if ctx is done first.
 func (g *Gate) await(ctx context.Context, epoch walstream.Epoch) bool {
 	for {
 		g.mu.Lock()

@@ -20,8 +20,9 @@ const captureWait = time.Second
 // capturePollInterval is how often to check whether capture has resumed.
 const capturePollInterval = 20 * time.Millisecond
 
-// AwaitCapture returns the running capture, or nil. If the database is writable, it waits up to captureWait
-// for capture to start.
+// AwaitCapture returns the [capture.Capture] that copies this database's commits from the WAL to the
+// transaction log, or nil if none is running. If the database is writable, AwaitCapture waits up to captureWait
+// for one to start.
 func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	for end := time.Now().Add(captureWait); ; backoff.Wait(ctx, capturePollInterval) {
 		d.content.Lock()
@@ -33,22 +34,22 @@ func (d *Database) AwaitCapture(ctx context.Context) *capture.Capture {
 	}
 }
 
-// handoverRecord remembers a switchover in which this node passed all of its commits to another node. Every
-// commit made between its two times reached that node, so this node can still confirm those commits to
-// applications.
+// handoverRecord describes a switchover in which this node passed all of its commits to the next primary. With
+// this record, the node can still confirm those commits to applications after it has stepped down.
 type handoverRecord struct {
 	end walstream.Position
 	// since is the [Clock] time at which this node, as primary, began to accept writes.
 	since int64
-	// The [Clock] time up to which all commits are known to have reached the next primary. It is 0 if the
-	// database's files had been removed or replaced.
+	// All commits made before this [Clock] time have reached the next primary. The value is 0 if no such
+	// guarantee exists, because the database's files were removed or replaced before the switchover.
 	until int64
 }
 
-// IntactAt checks that the open database files are still at their paths. It returns the [Clock] time of the
-// check, or 0 if the check fails or the database is closed.
+// IntactAt checks that no other program has removed or replaced the open database files. It returns the current
+// [Clock] time, or 0 if the check fails or the database is closed.
 //
-// A switchover needs this check, because commits to a replacement file are not replicated.
+// Commits to a replacement file are not replicated. A switchover therefore vouches only for commits made before
+// the returned time.
 func (d *Database) IntactAt() int64 {
 	now := Clock()
 	d.content.Lock()
@@ -63,14 +64,16 @@ func (d *Database) IntactAt() int64 {
 	return now
 }
 
-// RecordHandover notes that the next primary has all commits made here before the given time. Get that time
-// from [Database.IntactAt] while holding the database's write lock.
+// RecordHandover records a switchover, so that this node can still confirm its earlier commits to applications.
+// The next primary must have every commit made before the [Clock] time "until". Get that time from
+// [Database.IntactAt] while holding the database's write lock.
 func (d *Database) RecordHandover(until int64) {
 	d.handover.Store(&handoverRecord{end: d.TXLog.Last(d.Name), since: d.ClosedAt.Load(), until: until})
 }
 
-// HandedSince reports whether a commit that started at the given [Clock] time is known to have reached the next
-// primary in a switchover. If so, it also returns the database's position at the switchover.
+// HandedSince reports whether the last switchover passed a commit on to the next primary. That is known if the
+// commit's start time, "begun", falls within this node's time as primary. On success, HandedSince also returns
+// the database's position at the switchover.
 func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 	h := d.handover.Load()
 	if h == nil || h.end.IsZero() || h.since > begun || h.until < begun {
@@ -83,8 +86,9 @@ func (d *Database) HandedSince(begun int64) (end walstream.Position, ok bool) {
 // must already have captured all commits from the WAL into the log.
 func (d *Database) FenceHeld(ctx context.Context, lock *sqlitedb.WriteLock) error {
 	if err := d.Replica.FenceHeld(ctx, lock); err != nil {
-		// ErrRevoked means that writers were locked out by invalidating the wal-index, which counts as success.
-		// That lockout is not durable, so the guard process must keep watching the database.
+		// ErrRevoked is not a failure: writers are blocked, but only by an invalidated wal-index. That block is
+		// not durable. Return without unregistering the database from the guard, the process that blocks
+		// writers if this node dies.
 		return ignore(err, sqlitefile.ErrRevoked)
 	}
 	if end := d.TXLog.Last(d.Name); d.tableAt(end) != nil && !d.Replica.Record().Odd {

@@ -34,8 +34,8 @@ type Comparison struct {
 type comparisonRecord struct {
 	Version int `json:"version"` // format version; 0 if comparison.json does not exist
 	Comparison
-	// Checksum of this host's database file when the primary was choosing which host's file to replicate. It is
-	// 0 if this host offered no file.
+	// When several hosts already have a file for a new database, the primary compares the files and picks one.
+	// Checksum is the checksum of this host's file in that comparison, or 0 if this host submitted no file.
 	Checksum uint64 `json:"checksum,omitempty"`
 }
 
@@ -45,8 +45,8 @@ const comparisonVersion = 1
 type InitialFile struct {
 	Size     int64     `json:"size"`
 	Modified time.Time `json:"modified"`
-	// Checksum covers all pages of the host's existing database file. It is computed as if the file were
-	// already in WAL mode, so that it can be compared with the checksums of a replicated database.
+	// Checksum covers all pages of the database file. The journal mode is stored in page 1, and replicated
+	// databases use WAL mode. To keep checksums comparable, page 1 is hashed as if this file used WAL mode too.
 	Checksum uint64 `json:"checksum"`
 }
 
@@ -180,11 +180,11 @@ func (d *Database) thawLocked() error {
 	return f.Close()
 }
 
-// ResolveComparison deals with this host's database file after the primary has chosen another host's file to
-// replicate. It leaves the file alone if this host did not offer it for that choice.
+// ResolveComparison cleans up after the primary has compared several hosts' files for a new database and picked
+// another host's.
 //
-// A file that matches a current or past state of the database becomes the replica. A file that the primary
-// rejected is renamed, unless it has changed since.
+// If this host's file was among them, it becomes the replica when it matches a current or past state of the
+// database. Otherwise the file is renamed, unless it has changed since the comparison.
 func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup) error {
 	r, err := d.readComparison()
 	if err != nil || r.Version == 0 {
@@ -204,10 +204,10 @@ func (d *Database) ResolveComparison(ctx context.Context, lookup ChecksumLookup)
 
 // recogniseOrdinary tries to reuse an existing, writable database file as this node's replica. It succeeds if
 // the file equals a current or past state of the cluster's database. It also returns the file's checksum, and
-// leaves the file locked.
+// keeps the file's write lock.
 //
-// An application may still manage to write before the file becomes read-only. [Database.Settle] later detects
-// such a write and saves it in the quarantine directory.
+// Opening the replica later releases that lock, and an application may then write before the file is read-only.
+// [Database.Settle] detects such a write and saves it in the quarantine directory.
 func (d *Database) recogniseOrdinary(ctx context.Context, lookup ChecksumLookup) (known bool, sum uint64, err error) {
 	defer d.LockContent()()
 	if err := d.freezeLocked(ctx); err != nil {

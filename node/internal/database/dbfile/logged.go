@@ -88,8 +88,10 @@ func (d *Database) ApplyLogged(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// RepairFromLog brings a replica with arbitrary content to the end of the log, using only the log. It returns
-// [ErrNotInLog] if the log lacks some of the needed pages, and [ErrAbsent] if no file is open. The caller must
+// RepairFromLog brings a damaged or outdated replica up to date by overwriting its wrong pages with pages from
+// the local transaction log.
+//
+// It returns [ErrNotInLog] if the log lacks a needed page, and [ErrAbsent] if no file is open. The caller must
 // then fetch the data from elsewhere.
 func (d *Database) RepairFromLog(ctx context.Context) error {
 	if d.File == nil {
@@ -137,10 +139,11 @@ func (d *Database) InLog(pages []uint32) bool {
 	return found == len(pages)
 }
 
-// diffFromLog builds one transaction that updates the database file to the newest logged commit. The
-// transaction holds the pages from the transaction log that differ from the file's. diffFromLog returns
-// [ErrNotInLog] if the log lacks pages that are needed. As a side effect, it recomputes the stored page
-// checksums from the file.
+// diffFromLog builds one transaction that repairs the database file, bringing it to the newest commit in the
+// transaction log. The transaction holds only the logged pages that differ from the file's. If the log lacks a
+// needed page, the error is [ErrNotInLog].
+//
+// As a side effect, diffFromLog recomputes the page checksums in d.Table.
 func (d *Database) diffFromLog(ctx context.Context) (*walstream.Txn, error) {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {

@@ -11,8 +11,9 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// RecentlyActive reports whether a new transaction was noticed within the last [ActivityWindow]. It notices
-// transactions only when it is called. Only the node's housekeeping goroutine may call it.
+// RecentlyActive reports whether the database has changed within the last [ActivityWindow]. It detects changes
+// by polling: each call compares the database's position with the one from the previous call. Only the node's
+// housekeeping goroutine may call it.
 func (d *Database) RecentlyActive() bool {
 	if pos := d.TXLog.Last(d.Name); pos != d.lastPolled {
 		d.lastPolled, d.lastActive = pos, time.Now()

@@ -20,21 +20,21 @@ import (
 // avoids reading a whole database file that is probably intact.
 const samplePages = 16
 
-// observation describes how a database file relates to this node's transaction log. [reconcile.Decide] uses the
-// embedded Observation to choose an action, such as repairing the file. The other fields are needed to carry
-// out that action.
+// An observation is the result of comparing a database file with this node's transaction log. From the embedded
+// struct, [reconcile.Decide] chooses an action, such as repairing the file. The other fields are needed to
+// carry out that action.
 type observation struct {
 	reconcile.Observation
 	// Two positions in the transaction log: its end, and the newest position that is also in the cluster's
 	// history. They differ if a failover discarded some commits.
 	last, cut walstream.Position
-	// Number of application commits that are in the database but not in the transaction log. It is 1 if there
-	// may be some but they cannot be counted.
+	// Number of application commits that lsnode has not copied from the database to its transaction log, for
+	// example because lsnode was stopped. If the number cannot be determined, 1 serves as an estimate.
 	commits int
 	exact   bool               // Set if the commits field is an exact count, not an estimate.
 	matched walstream.Position // log position that the file's content matches; zero if none was found
-	// abandoned is set if lsnode has already marked the file to be overwritten by a repair. Nothing in such a
-	// file needs to be saved first.
+	// abandoned is set if lsnode has already decided to overwrite the file in a repair. Such a file has no data
+	// left to preserve, so it needs no copy in the quarantine directory.
 	abandoned bool
 }
 
@@ -109,8 +109,8 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 		return err
 	}
 	s.Fenced = mark > sqlitefile.MarkWAL && (s.MaybeDirty || mainFileMark > sqlitefile.MarkWAL)
-	// Only a read-only file has its content inspected. Take its write lock as an extra safeguard against
-	// changes during the inspection.
+	// The content of a read-only file is inspected below. lsnode marks a file read-only with a mere header
+	// flag, so also take the write lock to rule out changes during the inspection.
 	if s.Fenced {
 		err = d.fenceWithin(ctx, q.limit)
 	}
@@ -127,9 +127,12 @@ func (d *Database) observeFile(ctx context.Context, q *settleRequest, s *observa
 // observeWritten looks for commits that are in the database but missing from the transaction log. It is for a
 // file that used to be writable and is read-only now, typically on a former primary.
 //
-// It counts such commits in the WAL if that WAL continues from the last logged commit and a sample of pages is
-// intact. Otherwise it reads the whole file. If neither the WAL nor the content matches the log,
-// observeUnproven looks for weaker evidence that this is the same database.
+// It tries the cheapest method first:
+//   - Count the commits in the WAL. This requires a WAL that continues from the last logged commit, and an
+//     intact sample of pages.
+//   - Read the whole file and compare it with the log.
+//   - If neither the WAL nor the file matches the log, call observeUnproven to check whether the file is the
+//     same database at all.
 func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *observation, record apply.Record) error {
 	last, ok := d.TXLog.LastHeader(d.Name)
 	if !ok {
@@ -155,8 +158,8 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 		}
 		if s.CapturedIntact {
 			if s.CapturedIntact, err = d.firstPageMatches(ctx, table); s.CapturedIntact || err != nil {
-				// The WAL has no unlogged application commits, and no damage was found. Conclude that the file
-				// matches the end of the transaction log.
+				// Every application commit in SQLite's WAL is also in lsnode's transaction log, and no damage
+				// was found. So the file matches the end of the transaction log.
 				s.Content = reconcile.AtLogEnd
 				return err
 			}
@@ -168,14 +171,15 @@ func (d *Database) observeWritten(ctx context.Context, q *settleRequest, s *obse
 	return d.observeUnproven(ctx, q, s, record, last)
 }
 
-// observeUnproven gathers evidence that a changed file is the replicated database plus newer commits, and not
-// some other file. The WAL normally proves this, but it may have been deleted while lsnode was stopped.
+// observeUnproven gathers evidence that a changed file is the replicated database plus newer commits. The WAL
+// normally proves this, but it may have been deleted while lsnode was stopped.
 //
-// The main question is whether the file ever had all logged commits. It did if lsnode shut down cleanly with
-// the file up to date. It also did if the last logged commit was made in this file since the host booted,
-// because no power loss can have undone that commit.
+// At a minimum, the file must once have contained all logged commits. That is certain in two cases:
+//   - lsnode shut down cleanly with the file up to date.
+//   - The last logged commit was made in this file, and the host has not rebooted since.
 //
-// A node that is about to become primary also checks the counters in the database header.
+// A node that is about to become primary also checks SQLite's change counter and schema cookie, which can
+// reveal an old backup or another database.
 func (d *Database) observeUnproven(ctx context.Context, q *settleRequest, s *observation, record apply.Record,
 	last walstream.Header) error {
 	id := d.File.Identity()
@@ -205,13 +209,14 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	switch {
 	case s.MatchesRecord && at.IsZero():
 		s.abandoned = true
-		// The file is about to be overwritten with another node's data. If the transaction log has no commits
-		// worth keeping, skip truncating it, because it is replaced along with the file.
+		// The file is about to be overwritten with another node's data. Commits that a failover discarded are
+		// normally cut from the transaction log first. Skip that step if no commit would remain, because the
+		// log is then replaced too.
 		s.DivergedTail = s.DivergedTail && !s.cut.IsZero()
 		return nil
-	// The saved position says that the file is behind the transaction log. Trust that position unless the whole
-	// file must be verified, as after a power loss. The file may then be newer, and replaying from the saved
-	// position would show readers old data.
+	// According to its saved position, the file is behind the transaction log. Trust that position unless a
+	// full verification is due, as after a power loss. In that case the file may be ahead of its saved
+	// position, and replaying the log from there would overwrite newer pages with older ones.
 	case !at.IsZero() && at != s.last && d.Replica.Doubt() != apply.DoubtAll:
 		s.Content, s.matched, s.LogSuffices = reconcile.EarlierState, at, true
 		return nil
@@ -242,11 +247,11 @@ func (d *Database) observeReplica(ctx context.Context, s *observation) error {
 	return err
 }
 
-// compareWithLog searches the transaction log for a state that matches the database file's checksum, and stores
-// the result in s. If there is none, it records that the file has an unknown number of unlogged commits.
+// compareWithLog looks up the database file's checksum in the transaction log, to find out which commit the
+// file is at. It stores the result in s. Without a match, it assumes that the file has commits that the log
+// lacks.
 //
-// Pass true if the stored page checksums are up to date. compareWithLog then also detects damage to individual
-// pages.
+// Set "known" if the page checksums in d.Table are up to date. compareWithLog then also detects damaged pages.
 func (d *Database) compareWithLog(ctx context.Context, s *observation, known bool) (err error) {
 	snapshot, err := d.File.Snapshot(ctx, true)
 	if err != nil {
@@ -325,9 +330,9 @@ func (d *Database) firstPage(ctx context.Context) (page1 []byte, count uint32, e
 	return page1, snapshot.PageCount(), snapshot.ReadPage(1, page1)
 }
 
-// maxSchemaChanges is more schema changes than an application could plausibly make while lsnode is stopped. If
-// a file's schema cookie has grown by this much, the file presumably comes from another primary. See
-// [sqlitefile.RenewSchema].
+// maxSchemaChanges is more schema changes than an application could plausibly make while lsnode is stopped. A
+// new primary, however, adds a large random number to the schema cookie (see [sqlitefile.RenewSchema]). So a
+// file whose cookie has grown by this much presumably comes from another primary.
 const maxSchemaChanges = 1 << 28
 
 // countersPlausible reports whether the database header could be a later version of the last replicated header.
@@ -372,8 +377,9 @@ func (d *Database) LastOnTimeline(line state.Line) walstream.Position {
 	return d.LastOnTimelineOf(line, d.Name, d.TXLog.Last(d.Name))
 }
 
-// LastOnTimelineOf returns the newest position in the named database's transaction log that no failover has
-// discarded. It searches backward from the given position, and returns zero if it finds none.
+// LastOnTimelineOf returns the newest position in the named database's transaction log that has survived all
+// failovers, or zero if there is none. The "line" argument is the cluster's timeline, which records the
+// surviving commits. The search runs backward from the position "last".
 func (s *Shared) LastOnTimelineOf(line state.Line, name string, last walstream.Position) walstream.Position {
 	return line.Cut(name, last, func(epoch walstream.Epoch, txid walstream.TXID) (walstream.Position, bool) {
 		return s.TXLog.Floor(name, walstream.Position{Epoch: epoch, TXID: txid})

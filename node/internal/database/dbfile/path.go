@@ -47,11 +47,13 @@ func (d *Database) FenceReplaced(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replacedFenceTimeout)
 	defer cancel()
-	// Block writes through the old files. This is needed even on a replica, because a process that opened the
-	// replacement file may be writing to the old WAL.
+	// Another program has removed or replaced the database file. Block writes to the original file, which is
+	// still open. Even a replica needs this, because a process that opened the new file may be writing to the
+	// original WAL.
 	err := ignore(d.Replica.Fence(ctx), sqlitefile.ErrRevoked)
-	// The file could not be marked read-only, typically because the disk is full. This node's write lock is
-	// about to be released, so block writers by invalidating the wal-index.
+	// The file could not be marked read-only, typically because the disk is full. Only this node's write lock
+	// blocks writers, and closing the database will release it. So invalidate the wal-index, which makes SQLite
+	// refuse new transactions.
 	if err != nil && d.Replica.Fenced() {
 		err = d.Replica.Revoke(ctx)
 	}
@@ -76,13 +78,13 @@ func (d *Database) quarantineOpenFiles(ctx context.Context) error {
 	s.Tampered = record.Odd
 	if err := d.observeWritten(ctx, new(settleRequest), &s, record); err != nil {
 		d.Logger.Debug("cannot count the commits in a replaced file", "database", d.Name, "error", err)
-		// Assume that the file has an unreplicated commit. The code below then saves a copy, from which an
-		// operator can recover the data.
+		// The file's unreplicated commits could not be counted. To be safe, assume that there is one, so that
+		// the code below saves a copy of the file for the operator.
 		s.commits, s.exact = 1, false
 	}
 	from := d.replicatedUpTo(s.last)
-	// With only one voter, no failover can discard logged commits. Copy the file into the quarantine directory
-	// only if it has commits that the log lacks.
+	// A failover can normally discard commits that are logged but not replicated yet, so those need saving. A
+	// cluster with one voter has no failovers, so treat all logged commits as safe.
 	if d.unusable != nil && d.unusable.sole {
 		from = s.last
 	}
@@ -97,8 +99,10 @@ func (d *Database) warnNotQuarantined(err error) {
 		"database", d.Name, "path", d.Path, "error", err)
 }
 
-// replicatedUpTo returns the newest position known to have reached a quorum, or the next primary in a
-// switchover. The argument is the end of the transaction log. If nothing is known, it returns the start of the
+// replicatedUpTo returns the position up to which commits are known to be replicated. A commit counts as
+// replicated once a quorum has it, or once a switchover has passed it on.
+//
+// The "last" argument is the end of the transaction log. If nothing is known, the result is the start of the
 // log.
 func (d *Database) replicatedUpTo(last walstream.Position) walstream.Position {
 	synced := d.Progress.Synced()
@@ -140,8 +144,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 	}
 	d.FenceReplaced(ctx)
 	d.RemoveStaleWAL()
-	// Another program may still be copying a new file to this path. Wait until it finishes, because the Close
-	// below lifts any block on writes to that file.
+	// Another program may still be copying a new database file to this path. This node may be keeping SQLite
+	// clients out of that file, and the Close below would let them in. So wait for the copy to finish first.
 	waitErr := d.AwaitReplacement(ctx)
 	// Another program may have changed the file. Mark it as possibly modified first, so that it is not trusted
 	// as an intact replica when it is next opened.
@@ -154,8 +158,8 @@ func (d *Database) closeIfReplaced(ctx context.Context) error {
 // CheckTampering returns an error if another program has replaced or overwritten the replica. The caller must
 // then restore the replica with [Database.Settle].
 //
-// If another program has written to a large file, CheckTampering checks only a sample of its pages. It returns
-// true if that sample is intact, and the caller should then verify the whole file.
+// A true result means that the check was inconclusive: a large file was touched, but a sample of its pages
+// showed no damage. The caller should then verify the whole file.
 func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 	if err := d.checkPath(); err != nil {
 		return false, err
@@ -177,8 +181,9 @@ func (d *Database) CheckTampering(ctx context.Context) (many bool, err error) {
 // tamperCheckPages is the approximate number of pages that CheckTampering samples in a large file.
 const tamperCheckPages = 4096
 
-// fenceIfRowless makes the local database read-only and returns true if it has no rows, so that it can safely
-// be overwritten. Such databases are common, because applications create their tables on every host at startup.
+// fenceIfRowless reports whether the local database has no rows. If so, it also makes the database read-only,
+// so that the file can safely be overwritten. Such databases are common, because applications create their
+// tables on every host at startup.
 func (d *Database) fenceIfRowless(ctx context.Context) (bool, error) {
 	rowless, err := d.Rowless(ctx)
 	if err != nil || !rowless {
@@ -225,8 +230,8 @@ func (d *Database) Missing() bool {
 
 // Unadopted reports whether the database file contains rows but has never been replicated on this node.
 //
-// A file is assumed to contain rows if an application has locked it exclusively, or if this node has locked it
-// for comparison with other hosts' files.
+// A locked file is not inspected. To be safe, it is assumed to contain rows. This covers an application's
+// exclusive lock and the lock that [Database.FreezeInitial] takes.
 func (d *Database) Unadopted(ctx context.Context) bool {
 	d.content.Lock()
 	defer d.content.Unlock()

@@ -30,8 +30,8 @@ func TestLag(t *testing.T) {
 	check("at the tip", second(1), 0, 0)
 	check("and nothing heard since", second(3), 2*time.Second, 0)
 	p.ObservePrimary(dbtest.At(1, 12), second(4))
-	// The primary moves from 12 to 15 while the replica is still at 10. Reaching 12 must nevertheless reduce
-	// the replica's lag.
+	// The primary advances from TXID 12 to 15 while the replica is still at 10. When the replica reaches 12,
+	// its lag must drop, even though the primary has moved on.
 	p.ObservePrimary(dbtest.At(1, 15), second(5))
 	check("behind", second(6), 5*time.Second, 5)
 	p.SetVisible(dbtest.At(1, 12))

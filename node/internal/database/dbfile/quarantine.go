@@ -32,8 +32,9 @@ func (d *Database) quarantineSnapshot(ctx context.Context, from walstream.Positi
 	if err := d.setEntryTimes(&entry, from); err != nil {
 		return err
 	}
-	// Other nodes may have received the logged commits, so report only the unlogged ones as lost, but at least
-	// one. The count is an estimate.
+	// The commits in the transaction log may have reached other nodes, so do not count them as lost. If no
+	// other commits were found, count one anyway, so that the quarantine entry does not report zero. The count
+	// is an estimate.
 	if logged > 0 && from != s.cut {
 		entry.Logged, entry.Exact = uint64(1-min(s.commits, 1)), false
 	}
@@ -68,8 +69,8 @@ func (d *Database) lostCommits(from, last walstream.Position) uint64 {
 	return count
 }
 
-// countLost counts the application's commits in the transaction log between two positions. It skips the commits
-// that [Database.RenewSchema] makes, which have no WAL location.
+// countLost counts the application's commits in the transaction log between two positions. It skips lsnode's
+// own commits (see [Database.RenewSchema]), which it recognizes by their empty WAL location.
 //
 // The count is inexact if the log is unreadable, or if one log entry may stand for several commits.
 func (d *Database) countLost(from, last walstream.Position) (count uint64, exact bool) {
@@ -90,7 +91,8 @@ func (d *Database) countLost(from, last walstream.Position) (count uint64, exact
 	return count, exact
 }
 
-// setEntryTimes fills in when the commits in a quarantine entry were made, as far as that is known.
+// setEntryTimes sets the timestamps in a quarantine entry, which show the time span of the saved commits.
+// Unknown timestamps are left unset.
 func (d *Database) setEntryTimes(entry *quarantine.Entry, cut walstream.Position) error {
 	if entry.Logged > 0 {
 		for txn, err := range d.TXLog.Since(d.Name, cut) {

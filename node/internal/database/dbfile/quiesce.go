@@ -11,8 +11,9 @@ import (
 
 const (
 	pathPollInterval = 50 * time.Millisecond
-	// replaceTimeout limits the wait for another program to move a new database file into place. It is short
-	// because applications may write to the new file indefinitely.
+	// replaceTimeout limits the wait for another program to move a new database file into place. The wait
+	// normally ends when the file stops changing. That may never happen if applications write to the new file,
+	// so the limit is short.
 	//
 	// overwriteTimeout limits the wait for a program that overwrites the existing file.
 	replaceTimeout   = 3 * time.Second
@@ -38,8 +39,8 @@ func (d *Database) AwaitReplacement(ctx context.Context) error {
 
 // pollPath waits until the callback returns true or ctx is done.
 //
-// Another program may replace the database file during the wait. If [Database.holdPath] is in effect, each poll
-// locks writers out of the new file.
+// Another program may replace the database file during the wait, and writes to the new file would not be
+// replicated. Each poll therefore blocks such writes, if [Database.holdPath] has turned that protection on.
 func (d *Database) pollPath(ctx context.Context, ended func() bool) error {
 	for !ended() {
 		if !backoff.Sleep(ctx, pathPollInterval) {

@@ -50,8 +50,8 @@ func (d *Database) doubt() (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// migrateDoubt converts and removes the "doubt" file, with which earlier versions noted that a database might
-// differ from its log. That information now goes into the state record, the file that stores the replica's
+// migrateDoubt converts and removes a legacy file named "doubt". Earlier lsnode versions created that file when
+// a database might differ from its transaction log. This information is now stored together with the replica's
 // position.
 func (d *Database) migrateDoubt(ctx context.Context, r *apply.Replica) error {
 	why, err := d.doubt()
@@ -89,8 +89,8 @@ func (d *Database) LacksReplica() bool {
 // MoveUnrepairedAside renames a replica that still awaits repair. Call it after closing a database that is no
 // longer replicated.
 //
-// If the broken file stayed, an operator might copy a good database over it. The inode would not change, so the
-// node would consider the good data broken and could overwrite it.
+// The node remembers the broken file by its inode. If an operator copied a good database over that file, the
+// inode would stay the same, and the node could overwrite the good data.
 func (d *Database) MoveUnrepairedAside() error {
 	if d.Missing() || !d.LacksReplica() {
 		return nil

@@ -28,9 +28,8 @@ func (d *Database) freeze(ctx context.Context, path string) (*sqlitedb.Frozen, e
 
 // ReplaceForeign renames an unrelated file that occupies the replica's path. The database must be closed.
 //
-// It first makes the file read-only, so that an application cannot keep committing to the renamed file
-// unnoticed. It restores write access afterwards if it can verify that no process has the file open. A file
-// that was already read-only stays so.
+// The file is first made read-only, so that an application cannot keep committing to it unnoticed. After the
+// rename, the file's original write access is restored, but only if no process can still have the file open.
 func (d *Database) ReplaceForeign(ctx context.Context) error {
 	if err := d.Thaw(); err != nil {
 		return err

@@ -1,10 +1,11 @@
 package dbfile
 
-// The code below blocks writes after another program has replaced a primary's database file. The read-only flag
-// in the old file's header does not affect connections that open the new file. The node cannot open the new
-// file as a database yet, because the program may still be copying the file or its WAL. So the node locks
-// clients out of any file at the path until the copying ends, and then sets the read-only flag in the final
-// file.
+// This file handles the case that another program replaces a primary's database file. Writes to the new file
+// would not be replicated, so the node must block them.
+//
+// The node normally blocks writes with a read-only flag in the database header. But the program may still be
+// copying the new file or its WAL. So the node locks SQLite clients out until the copying ends, and then sets
+// the flag in the final file.
 
 import (
 	"context"
@@ -21,15 +22,15 @@ import (
 // A replacement tracks a file that another program has put at the database's path, such as a restored backup.
 // The node blocks writes to that file, because they would not be replicated.
 type replacement struct {
-	// lockout keeps SQLite clients out of the new database file. It is nil if there is no such file, or if the
-	// file is lsnode's own empty placeholder.
+	// lockout keeps SQLite clients out of a file that another program has put at the database's path. It is nil
+	// while the path is vacant or holds only an empty placeholder file created by lsnode.
 	lockout *sqlitedb.Lockout
 }
 
-// holdPath guards against another program replacing the open database file. Until the database is closed, the
-// node blocks writes to any new file at that path, because they would not be replicated.
+// holdPath makes the node lock writers out of any file that replaces the open database file, because their
+// writes would not be replicated. This protection lasts until the database is closed.
 //
-// It applies only to a replicated database on a current or former primary.
+// It applies only to a replicated database that this node has made writable since opening it.
 func (d *Database) holdPath(ctx context.Context) error {
 	if d.replacement == nil && (d.wasPrimary.Load() || d.writable.Load()) && !d.TXLog.Last(d.Name).IsZero() {
 		d.replacement = new(replacement)
@@ -40,7 +41,7 @@ func (d *Database) holdPath(ctx context.Context) error {
 // renewHold checks whether the open database file was replaced, and if so locks writers out of the new file. If
 // the path is vacant, it creates a read-only placeholder there.
 //
-// It does nothing before a call to [Database.holdPath].
+// This protection is off until [Database.holdPath] turns it on.
 func (d *Database) renewHold(ctx context.Context) error {
 	r := d.replacement
 	if r == nil || r.lockout != nil && r.lockout.Effective() || d.File.AtPath() {
@@ -71,8 +72,8 @@ func (d *Database) renewHold(ctx context.Context) error {
 	return ignore(r.lockout.Mark(), sqlitefile.ErrNotDatabase)
 }
 
-// releasePath ends the lockout that keeps clients out of a file that has replaced the database. A valid
-// database stays read-only and is recorded as possibly modified.
+// releasePath ends the lockout of SQLite clients that began when another program replaced the database file. If
+// the new file is a valid database, it stays read-only and is recorded as possibly modified.
 //
 // The caller must close the old file first, because the node keeps metadata for only one file per database.
 func (d *Database) releasePath() error {
@@ -95,8 +96,8 @@ func (d *Database) releasePath() error {
 func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.holdPath(ctx); err != nil && ctx.Err() != nil || d.replacement == nil {
 		return err
-		// The database file was replaced, and the new file is not locked yet. That is retried later. Continue,
-		// to make at least the old file read-only.
+		// In the next branch, this node has failed to lock writers out of the file that replaced the database.
+		// The node tries that again later. Continue, to make at least the old file read-only.
 	} else if err != nil {
 		d.Logger.Warn("the file that replaced the database is not fenced yet", "database", d.Name, "error", err)
 	}
@@ -105,7 +106,7 @@ func (d *Database) fenceDisplaced(ctx context.Context) error {
 	if err := d.Replica.Fence(ctx); err != nil && ctx.Err() != nil {
 		return fmt.Errorf("fence the replaced file of database %s: %w", d.Name, err)
 	}
-	// Errors other than a timeout are ignored, because the caller makes a second attempt to block writes. A
-	// timeout means that an application is still writing.
+	// A timeout, handled above, means that an application is still writing to the old file. Any other error
+	// from Fence is ignored, because the caller makes a second attempt to block writes.
 	return nil
 }

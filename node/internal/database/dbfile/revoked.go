@@ -29,20 +29,20 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// The unusable type tracks the recovery of an open database whose WAL or wal-index was removed or damaged.
-// SQLite clients are locked out during the recovery.
+// This type tracks the recovery of an open database whose WAL or wal-index was removed or damaged. SQLite
+// clients are locked out during the recovery.
 type unusable struct {
 	lockout *sqlitedb.Lockout
-	// The emptied flag means that the database file was truncated to zero bytes, as cp does before overwriting
-	// it. Recovery then deletes the old WAL, which would corrupt the new content.
+	// emptied is set if the database file was truncated to zero bytes, as cp does before overwriting it. The
+	// old WAL would corrupt the new content, so that WAL must be deleted.
 	emptied bool
-	// sole is set if this node is the cluster's only voter. No failover can discard its logged commits, so
-	// recovery need not save them in the quarantine directory.
+	// sole is set if this node is the cluster's only voter. No failover can then discard the commits in its
+	// transaction log, so they need no copy in the quarantine directory.
 	sole bool
 }
 
-// lockOut locks all clients out of an open database by making its wal-index unusable (revoking it). The
-// lockout lasts until the database is closed.
+// lockOut locks all SQLite clients out of an open database. It invalidates the wal-index, which makes their
+// transactions fail. The lockout lasts until this node closes the database.
 func (d *Database) lockOut(ctx context.Context) error {
 	if d.unusable != nil {
 		return nil
@@ -89,10 +89,10 @@ func (d *Database) recoverUnusable(ctx context.Context) error {
 	return d.closeUnusable(ctx, quarantineErr)
 }
 
-// closeUnusable finishes the recovery from an unusable WAL or wal-index. Clients are locked out during that
-// recovery, so it closes the database and then ends the lockout.
+// closeUnusable is the last step in recovering from an unusable WAL or wal-index. It closes the database and
+// then lets SQLite clients connect again.
 //
-// A non-nil quarantineErr means that unreplicated commits could not be saved. It is only logged.
+// A non-nil quarantineErr means that unreplicated commits could not be saved. That error is only logged.
 func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err error) {
 	u := d.unusable
 	d.unusable = nil
@@ -112,8 +112,8 @@ func (d *Database) closeUnusable(ctx context.Context, quarantineErr error) (err 
 // resetUnusable discards an unusable wal-index, so that the database can be opened again. It does nothing if
 // this node has the database open.
 //
-// The index may be damaged, or invalidated on purpose to lock writers out. If the WAL was deleted, its
-// unreplicated commits are lost.
+// An index is unusable if it is damaged, was invalidated to lock writers out, or refers to a deleted WAL. In
+// the last case, that WAL's unreplicated commits are lost.
 func (d *Database) resetUnusable(ctx context.Context) (err error) {
 	if d.IsOpen() || d.TXLog.Last(d.Name).IsZero() || d.Missing() && !d.emptied() {
 		return nil
@@ -160,12 +160,13 @@ func (d *Database) awaitRefilled(ctx context.Context, lockout *sqlitedb.Lockout)
 	return d.AwaitReplacement(ctx)
 }
 
-// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. It first
-// makes the file read-only if this node has recorded it as its own database file. A file that is not a database
-// is renamed.
+// endLockout lets SQLite clients connect again, by removing the invalid wal-index that kept them out. This node
+// must not have the database open.
 //
-// This node must not have the database open. If the file is the node's own, the caller must already have
-// recorded it as possibly modified, so that the node does not trust its content later.
+// Two kinds of file at the database's path need handling first:
+//   - A file that is not a database is renamed.
+//   - This node's own replica is made read-only. The caller must already have recorded it as possibly modified,
+//     so that its content is not trusted later.
 func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if lockout.AtPath() {
 		header, err := lockout.Header()
@@ -182,15 +183,16 @@ func (d *Database) endLockout(lockout *sqlitedb.Lockout) error {
 	if err := lockout.RemoveIndex(); err != nil {
 		return fmt.Errorf("remove the revoked wal-index of %s: %w", d.Path, err)
 	}
-	// Tell the guard process that the database is no longer writable. Otherwise the guard would keep trying to
-	// make it read-only, and could kill this node as hung for holding the write lock.
+	// Tell the guard, the process that blocks writers when this node's lease expires, that the database is no
+	// longer writable. Otherwise the guard would compete for the write lock, and could kill this node for
+	// holding it.
 	return d.Guard.Closed(d.Name)
 }
 
-// readMark returns the read-only flag from the database header, taking the WAL into account.
+// readMark returns the byte of the database header that marks a file as read-only, taking the WAL into account.
 //
-// If reading fails, the node cannot tell whether writes are blocked. For a replicated database, readMark then
-// locks all clients out and returns an error that wraps [sqlitefile.ErrRevoked].
+// If the read fails, applications might be able to write unnoticed. To be safe, readMark then locks all clients
+// out of a replicated database, and the error wraps [sqlitefile.ErrRevoked].
 func (d *Database) readMark(ctx context.Context) (byte, error) {
 	mark, err := d.Replica.Mark()
 	if errors.Is(err, sqlitefile.ErrTornIndex) && !d.Replica.Fenced() && d.File.Recover(ctx) == nil {

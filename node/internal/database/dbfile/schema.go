@@ -10,18 +10,19 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitefile"
 )
 
-// RenewSchema makes every connection on every node reload the schema, by replicating a change to SQLite's
-// schema version.
+// RenewSchema makes every connection on every node reload the schema, by replicating a transaction that changes
+// SQLite's schema version.
 //
 // A failover can lose a schema change, and a later change can reuse its version number. A connection that
 // cached the lost schema would not notice the difference.
 //
-// The caller passes the header of the newest logged transaction and gets the updated one. The file must already
-// contain all logged transactions. RenewSchema does nothing if the file is already writable.
+// The file must contain all logged transactions, and "last" is the header of the newest one. RenewSchema
+// returns the header of its own transaction. If applications can already write to the file, it does nothing and
+// returns "last".
 func (d *Database) RenewSchema(ctx context.Context, epoch walstream.Epoch, last walstream.Header,
 	ship func(*walstream.Txn) error) (walstream.Header, error) {
-	// Changing the schema version requires the write lock. A fenced replica already holds it, but a database
-	// that was just reopened does not.
+	// Changing the schema version requires the write lock. The node normally holds that lock on a replica to
+	// keep applications from writing, but not on a database that was just reopened.
 	if !d.Replica.Fenced() {
 		if mark, err := d.Replica.Mark(); err != nil || mark <= sqlitefile.MarkWAL {
 			return last, err

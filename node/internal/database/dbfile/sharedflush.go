@@ -28,8 +28,8 @@ type flushResult struct {
 	err  error
 }
 
-// The do method runs a flush, which concurrent callers may share. A caller never gets the result of a flush
-// that was already running when it arrived.
+// The do method runs a flush, or joins one that another caller is about to start. It never joins a flush that
+// is already running, which could miss the caller's latest commit.
 func (s *sharedFlush) do(ctx context.Context, flush func(context.Context) (walstream.Position, error)) (walstream.Position, error) {
 	s.mu.Lock()
 	r, leads := s.next, s.next == nil

@@ -24,10 +24,11 @@ func (d *Database) LostWAL() bool { return d.needsLockout() && !d.File.Emptied()
 // RestoreLostWAL recovers from a lost WAL on the cluster's only voter, by restoring the missing commits from
 // the transaction log. The caller must have stopped reading the WAL.
 //
-// A changed main file may be a backup that an operator has put in place, so no commits are restored into it.
+// Nothing is restored if the main database file has changed too, because an operator may have put a backup in
+// place.
 //
-// Existing connections are locked out. Afterward, the database becomes writable again if the callback allows
-// it.
+// Existing connections are locked out. Afterward, the database becomes writable again if the callback confirms
+// that this node may still act as primary.
 func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error {
 	truncated := errors.Is(d.File.Check(), sqlitefile.ErrWALDiffers)
 	if err := d.lockOut(ctx); err != nil {
@@ -47,8 +48,9 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	var err error
 	if intact {
 		if err = d.repairSole(ctx); err != nil {
-			// Restoring the commits failed, possibly after the page checksums were recomputed from the file.
-			// Discard those checksums, or the primary would believe that the file has no unreplicated changes.
+			// The failed repair may have recomputed the page checksums from the unrepaired file. Discard them.
+			// The primary finds unreplicated changes by comparing the file with these checksums, and would
+			// otherwise find none.
 			d.Table.Reset()
 		}
 		d.lostWAL = err != nil
@@ -57,12 +59,11 @@ func (d *Database) RestoreLostWAL(ctx context.Context, valid func() bool) error 
 	return errors.Join(err, unfenceErr)
 }
 
-// onlyWALChanged is called after a WAL is lost, and reports whether the main database file is unchanged. A
-// changed file suggests that an operator is restoring a backup. It waits for such a restore to finish before it
-// decides.
+// onlyWALChanged is called after a WAL is lost, and reports whether the main database file is unchanged. An
+// operator may be restoring a backup, so it watches the file for a while and then verifies the page checksums.
 //
-// If the WAL was truncated, page checksums are not compared, because a checkpoint from that WAL can itself
-// corrupt pages.
+// If the WAL was truncated, the checksums are skipped and a file that nobody is writing counts as unchanged. A
+// checkpoint from such a WAL can itself corrupt pages.
 func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	before, err := d.File.Written()
 	placing := sqlitedb.NewPlacing(replaceTimeout, d.Path, d.Path+"-wal")
@@ -81,8 +82,9 @@ func (d *Database) onlyWALChanged(ctx context.Context, truncated bool) bool {
 	return err == nil && len(wrong) == 0
 }
 
-// repairSole rebuilds the database from the transaction log after the cluster's only voter has lost its WAL. If
-// the database may have unlogged commits, a copy is saved in the quarantine directory first.
+// repairSole rebuilds the database from lsnode's transaction log after the cluster's only voter has lost
+// SQLite's WAL. A file that matches no logged state may hold commits that the rebuild would erase. Such a file
+// is first copied to the quarantine directory.
 func (d *Database) repairSole(ctx context.Context) error {
 	if err := d.fenceWithin(ctx, replacedFenceTimeout); err != nil {
 		return err
@@ -102,8 +104,9 @@ func (d *Database) repairSole(ctx context.Context) error {
 	return d.RepairFromLog(ctx)
 }
 
-// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. Such a cluster
-// accepts even changes that bypassed SQLite, because it has no other replica to fall back on.
+// soleSink keeps a corrupt database from being logged and archived in a one-voter cluster. With no other
+// replica to fall back on, such a cluster accepts even file changes that bypassed SQLite. soleSink runs an
+// integrity check before it passes those changes on.
 type soleSink struct {
 	capture.Sink
 	d *Database
@@ -113,16 +116,16 @@ type soleSink struct {
 
 // malformedError reports that the database file is corrupt on the cluster's only voter.
 //
-// The type lets [Database.Resume] strip the context that callers add to the message. That context can vary
-// between retries, which would make one problem look like many.
+// Callers wrap this error in text that can vary between retries. [Database.Resume] uses the type to strip that
+// text, so that every retry reports the same message.
 type malformedError struct{ error }
 
 // Unwrap returns the underlying error.
 func (e *malformedError) Unwrap() error { return e.error }
 
-// Ship implements [capture.Sink]. Changes that did not come from the WAL may be corruption, so Ship checks the
-// database's integrity before it forwards them. If the database is corrupt, the error wraps
-// [sqlitedb.ErrMalformed].
+// Ship implements [capture.Sink] by forwarding txn to the wrapped sink. A transaction that was built by
+// comparing pages, rather than read from the WAL, may contain corruption. For such a transaction, Ship first
+// checks the database's integrity. Corruption yields an error that wraps [sqlitedb.ErrMalformed].
 func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	if !txn.Uncounted {
 		return s.Sink.Ship(ctx, txn)
@@ -148,8 +151,9 @@ func (s soleSink) Ship(ctx context.Context, txn *walstream.Txn) error {
 	return nil
 }
 
-// describe looks for signs that the database file has lost commits, given the file's current checksum. It
-// returns a phrase for a warning, such as "the file was replaced", or "" if it finds no such sign.
+// describe looks for signs that the database file has lost commits. One sign is that the file's checksum, sum,
+// matches an earlier transaction. It returns a phrase for a warning, such as "the file was replaced", or "" if
+// there is no sign.
 func (s soleSink) describe(sum walstream.Checksum) string {
 	d, place := s.d, s.last.Place
 	if at, err := d.TXLog.FindChecksum(d.Name, sum); err == nil && !at.IsZero() {

@@ -17,8 +17,9 @@ import (
 // read-only replica (see [Database.Settle]).
 type settleRequest struct {
 	line state.Line
-	// The alone callback reports whether this node has the only reachable replica. It is nil unless the node is
-	// ready to become primary without fetching commits.
+	// The alone callback reports whether this node has the only reachable replica. If so, unverified commits in
+	// the file may be kept as a last resort. Only a node that is ready to become primary may keep them, so
+	// other nodes leave the callback nil.
 	alone func(context.Context) bool
 	limit time.Duration // How long to wait for an application's open write transaction; 0 means until ctx is done.
 	// waited is set after waiting for another program to finish writing the database file or its WAL. It
@@ -39,19 +40,19 @@ func (d *Database) Settle(ctx context.Context, line state.Line) (repair bool, er
 // SettleCandidate is [Database.Settle] for a node that is about to become primary. The limit bounds the wait
 // for an application's open write transaction.
 //
-// The database file may have commits that the transaction log lacks. A nil callback moves them to the
-// quarantine directory. This is required if the node needs commits from other nodes.
-//
-// A non-nil callback lets the new primary keep and replicate those commits if they pass verification. The
-// callback reports whether this node has the only reachable replica. If so, unverified commits may be kept as a
-// last resort.
+// The database file may have commits that the transaction log lacks. Their fate depends on the "alone"
+// callback, which reports whether this node has the only reachable replica:
+//   - If the callback is nil, the commits are moved to the quarantine directory. Pass nil if this node needs
+//     commits from other nodes.
+//   - Otherwise the commits are kept and replicated if they pass verification.
+//   - If the callback returns true, even unverified commits may be kept as a last resort.
 func (d *Database) SettleCandidate(ctx context.Context, line state.Line, limit time.Duration,
 	alone func(context.Context) bool) (repair bool, err error) {
 	return d.settle(ctx, settleRequest{line: line, limit: limit, alone: alone})
 }
 
-// maxSteps limits the attempts to reconcile or fence a file. It is enough for any file, unless another
-// program keeps changing it.
+// maxSteps limits the attempts to make a database file read-only, or to make it match the transaction log. The
+// limit is reached only if another program keeps changing the file.
 const maxSteps = 16
 
 // errKeepsChanging indicates that the node gave up reconciling a database file with its log after maxSteps
@@ -61,8 +62,8 @@ var errKeepsChanging = errors.New("the file changed each time it was inspected")
 func (d *Database) settle(ctx context.Context, q settleRequest) (repair bool, err error) {
 	for range maxSteps {
 		s, err := d.observe(ctx, &q)
-		// The wal-index was invalidated to lock clients out. Retry: the next iteration detects the unusable
-		// index and recovers from it.
+		// The call above could not use the file, so it locked clients out by invalidating the wal-index. Retry:
+		// the next iteration detects the invalid index and resets it.
 		if errors.Is(err, sqlitefile.ErrRevoked) {
 			continue
 		}
@@ -114,9 +115,10 @@ func (d *Database) step(ctx context.Context, a reconcile.Action, q *settleReques
 	return fmt.Errorf("%v %s: not a valid action for a replica", a, d.Path)
 }
 
-// finishSettle marks the replica as up to date with the transaction log. It does nothing if applications may
-// have made commits that are not logged yet. Only a node that is about to become primary gets here with such
-// commits, and it replicates them later.
+// finishSettle marks the replica as up to date with the transaction log.
+//
+// It does nothing if the file was writable and may have commits that are not logged yet. That happens only on a
+// node that is about to become primary, which replicates those commits later.
 func (d *Database) finishSettle(ctx context.Context, s *observation) error {
 	if s.MaybeDirty {
 		return nil
@@ -151,13 +153,13 @@ func (d *Database) markDirty(ctx context.Context) error {
 // start could mistake the new content for damage and overwrite it without saving a copy.
 func (d *Database) noteOverwritten(ctx context.Context) error {
 	var err error
-	// Another database was copied over the replica, and SQLite would mix the replica's old WAL into it. Delete
-	// that WAL, unless it has commits that were never checkpointed.
+	// Another database was copied over the replica. Delete the replica's old WAL, so that SQLite does not mix
+	// its pages into the new content. But keep a WAL whose commits are not all checkpointed.
 	if h, ok := d.File.Index().Header(); ok && d.File.Index().Backfill() == h.MaxFrame {
 		err = d.File.RemoveWAL()
 	}
-	// recordDirty marks the file as modified, but fails if it cannot parse the file. In that case, set the mark
-	// without reading the file.
+	// recordDirty notes in this node's metadata that the database file may have been modified. It fails if it
+	// cannot parse the file. Suspect then writes the same note without reading the file.
 	if _, serr := d.recordDirty(ctx); serr != nil {
 		err = errors.Join(err, d.Replica.Suspect())
 	}
@@ -171,8 +173,8 @@ func (d *Database) noteOverwritten(ctx context.Context) error {
 
 // recordDirty records that an application may have written to the replica.
 //
-// It also cleans up if the database file was replaced: a WAL left over from the old file would corrupt the new
-// one, so recordDirty deletes it. The result is then true, and the caller must reopen the database.
+// If the database file was replaced, a WAL left over from the old file would corrupt the new one. recordDirty
+// deletes such a WAL and returns true. The caller must then reopen the database.
 func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 	d.Logger.Warn("the file at the replica's path is not fenced; comparing it with the log",
 		"database", d.Name, "path", d.Path)
@@ -200,11 +202,11 @@ func (d *Database) recordDirty(ctx context.Context) (stray bool, err error) {
 }
 
 // quarantineDiverged sets aside commits that this node has and the cluster lacks, typically after a failover.
-// If there is anything to save, it copies the database to the quarantine directory. Normally it then marks the
-// file for repair and drops those commits from the transaction log.
+// It copies the database to the quarantine directory if there is anything to save. It then marks the file for
+// repair and drops those commits from the transaction log.
 //
-// The copy misses any commits that are only in the log. If they can be replayed, the log stays intact, so that
-// [Database.Settle] can apply them and save a second copy.
+// There is one exception. If the file lacks some logged commits that can still be replayed, the log stays
+// intact. [Database.Settle] then applies those commits and saves another copy.
 func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error {
 	from, err := s.cut, error(nil)
 	if s.DivergedTail && !s.hasTail() {
@@ -224,8 +226,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	if err := d.Replica.Forget(ctx); err != nil {
 		return err
 	}
-	// Remove the commits that a failover discarded from the end of the transaction log. If all were discarded,
-	// skip this step: the node starts a new log when it restores the replica.
+	// Remove the commits that a failover discarded from the end of the transaction log. Skip this step if no
+	// commit would remain, because the node then starts a new log when it restores the replica.
 	if !s.DivergedTail || s.cut.IsZero() {
 		return nil
 	}
@@ -235,8 +237,8 @@ func (d *Database) quarantineDiverged(ctx context.Context, s *observation) error
 	return nil
 }
 
-// hasTail reports whether every logged commit appears to have reached the database file. If so, a copy of the
-// file preserves the commits that a failover discarded.
+// hasTail reports whether the database file appears to contain every commit in the transaction log. If so,
+// saving a copy of the file is enough to preserve those commits before the log is truncated.
 func (s *observation) hasTail() bool {
 	is := reconcile.Classify(s.Observation)
 	return !s.MaybeDirty && is != reconcile.Other || is == reconcile.Equal || is == reconcile.Ahead && s.WALContinues
@@ -250,8 +252,9 @@ func (d *Database) requireFullCheck(ctx context.Context, s *observation) error {
 	return d.Replica.Sync(ctx)
 }
 
-// markClean durably records the database's position, and that all of its commits are in the transaction log. If
-// the page checksums contradict that position, it marks the file for repair instead.
+// markClean durably records the database's position, and that all of its commits are in the transaction log.
+// Each position includes a checksum of the database. If the file turns out not to match that checksum,
+// markClean marks the file for repair instead.
 func (d *Database) markClean(ctx context.Context, s *observation) error {
 	at := s.last
 	if s.Content == reconcile.EarlierState {

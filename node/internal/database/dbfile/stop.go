@@ -8,14 +8,14 @@ import (
 	"github.com/lsnode/lsnode/walstream/sqlitedb"
 )
 
-// CloseFenced closes the database at shutdown and keeps it read-only. After an error, applications may be able
-// to write.
+// CloseFenced closes the database at shutdown and keeps it read-only. If CloseFenced fails, applications may be
+// able to write.
 //
-// If another file has just replaced the replica, that file is made read-only instead. The next start checks it
-// for data that the cluster lacks.
+// If another program has just replaced the database file, the new file is made read-only. At its next start,
+// the node checks that file for data that the cluster lacks.
 func (d *Database) CloseFenced(ctx context.Context) error {
-	// Just close the database if it is not replicated yet, because it may stay writable. Do the same if this
-	// shutdown has already failed to make it read-only.
+	// In two cases, close the database without making it read-only: it is not replicated yet, or an earlier
+	// attempt during this shutdown has already failed.
 	if d.TXLog.Last(d.Name).IsZero() || d.Unfenced() {
 		return d.Close(ctx)
 	}

@@ -8,8 +8,8 @@ type Undecided struct {
 	// Conflict is set if the hosts start with differing copies of the database and lsnode cannot choose between
 	// them.
 	Conflict bool
-	// Blocking is set if the primary must not report itself as writable until the cluster has chosen this
-	// database's initial file.
+	// A new database cannot be replicated until the cluster picks one host's file as its initial content.
+	// Blocking is set if the primary must not report itself as writable until then.
 	Blocking bool
 }
 

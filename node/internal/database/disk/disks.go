@@ -206,8 +206,9 @@ type fileSystem struct {
 	device uint64
 }
 
-// failedDevice is a stand-in device number for when stat fails with a disk fault, as it does after XFS shuts
-// down. It keeps the directory among those probed, so that the fault is reported.
+// failedDevice stands in for a directory's device number when stat fails with a disk fault, as it does after
+// XFS shuts down. Without a device number, the directory would drop out of the disk health check, and the fault
+// would go unreported.
 const failedDevice = math.MaxUint64
 
 // fileSystems returns the distinct file systems of dirs. It skips a directory if stat fails on it for another

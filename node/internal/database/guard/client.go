@@ -56,8 +56,8 @@ type Status struct {
 	Restarts int  // how often the guard process died or failed to start
 	// Err says why the guard process last died or failed to start. It is cleared when a new process starts.
 	Err string
-	// Late summarizes the times when the guard process blocked writers so late that another node may already
-	// have been accepting writes. It includes earlier runs of the node.
+	// The Late field summarizes incidents in which the guard failed to block writers in time. During such an
+	// incident, another node may already have been accepting writes. Earlier runs of the node are included.
 	Late Late
 }
 
@@ -80,7 +80,8 @@ type Client struct {
 	alarm *os.File
 }
 
-// Open creates the memory that the node shares with its guard. The guard process is not started until Run.
+// Open creates the shared memory through which the node talks to the guard, a separate process that makes the
+// databases read-only if the node dies or hangs. [Client.Run] starts that process.
 func Open(config Config) (_ *Client, err error) {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	fd, err := unix.PidfdOpen(os.Getpid(), 0)
@@ -95,14 +96,16 @@ func Open(config Config) (_ *Client, err error) {
 	return c, nil
 }
 
-// Lease tells the guard process the deadline until which the node may write in an epoch. The guard assumes the
-// lease duration and safety margin in [Config.Timing]. To pass other values, use [Client.LeaseTiming].
+// The Lease method publishes the deadline at which this node must stop writing in the given epoch. The guard
+// process enforces that deadline, and uses [Config.Timing] to decide how early to act. To pass other timing
+// settings, use [Client.LeaseTiming].
 func (c *Client) Lease(epoch uint64, deadline time.Duration) {
 	c.LeaseTiming(epoch, deadline, lease.Timing{})
 }
 
-// LeaseTiming tells the guard process when this node must stop writing in the given epoch. The lease's timing
-// settings determine how early the guard starts to block writers. See [cluster.Config.LeaseTiming].
+// LeaseTiming publishes the deadline at which this node must stop writing in the given epoch. The guard, a
+// separate process, enforces that deadline. It starts to block writers a little earlier, depending on
+// timing.Lease and timing.Margin. See [cluster.Config.LeaseTiming].
 func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.Timing) {
 	if c == nil {
 		return
@@ -113,24 +116,24 @@ func (c *Client) LeaseTiming(epoch uint64, deadline time.Duration, timing lease.
 	c.slot.epoch, c.slot.deadline = epoch, deadline
 	c.slot.lease, c.slot.margin = timing.Lease, timing.Margin
 	c.page.put(c.slot)
-	// The lease has just changed from unlimited to expiring. Wake the guard process, which rarely checks an
-	// unlimited lease.
+	// Until now, this node's lease had no deadline, as in a one-voter cluster. The guard process, which
+	// enforces the deadline, polls only rarely in that state, so wake it.
 	if begins {
 		c.wakeLocked()
 	}
 }
 
-// The Opening method registers a database with the guard process, effective immediately. The node must call it
-// before making the database writable.
+// The Opening method registers a database with the guard, the process that makes databases read-only if the
+// node dies or hangs. The node must call Opening before making the database writable.
 func (c *Client) Opening(db Database) error {
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
 }
 
-// Locked exempts a database from the rule that the guard process kills a node that holds a write lock after its
-// lease ends.
+// The Locked method reports that the node is holding a database's write lock on purpose, to block writers. The
+// node does so when it cannot mark the file read-only, typically on a full disk.
 //
-// The node calls it when it cannot mark the file read-only, typically on a full disk, and holds the lock to
-// block writers instead. If the node dies, the guard takes over the lock.
+// The guard process normally kills a node for holding a write lock after the lease ends. This lock is exempt.
+// If the node dies, the guard takes over the lock.
 func (c *Client) Locked(db Database) error {
 	db.Locked = true
 	return c.updateTable(func(t *table) { t.Databases = t.with(db) })
@@ -271,11 +274,11 @@ func (c *Client) Await(ctx context.Context) {
 	}
 }
 
-// Run starts the guard process and restarts it whenever it dies. When ctx is done, Run stops the guard. It
-// always returns nil.
+// Run starts the guard, the process that makes the databases read-only if the node dies or hangs. Run restarts
+// the guard whenever it dies, and always returns nil.
 //
-// If a database is still writable at that point, the guard instead stays behind to make it read-only. A
-// one-voter cluster does not need this.
+// When ctx is done, Run stops the guard. The exception is a cluster with several voters in which a database is
+// still writable: the guard then keeps running to make that database read-only.
 func (c *Client) Run(ctx context.Context) error {
 	if c == nil {
 		<-ctx.Done()

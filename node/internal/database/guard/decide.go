@@ -35,17 +35,17 @@ type decision struct {
 
 // decide chooses the next step of the guard process, which must stop all writes when the node's lease ends.
 //
-// A busy machine may run the guard late, so it takes SQLite's write locks shortly before the deadline. If the
-// node renews its lease, the guard releases them.
+// A busy machine may run the guard late, so the guard takes SQLite's write locks shortly before the deadline.
+// If the node renews its lease, the guard releases them.
 //
-// Marking the databases read-only cannot be undone in the same epoch. That step therefore comes only once the
-// deadline has passed or the node has died. The guard keeps the locks until the marks are written, so that no
-// writer can slip in between.
+// Once the guard marks the databases read-only, the node may not write again until a new epoch. The guard
+// therefore marks them only after the deadline has passed or the node has died. It keeps the locks until then,
+// so that no writer can slip in.
 //
 // The inputs are:
 //   - dead: the node has exited.
-//   - stopped: the node is suspended, for example by SIGSTOP. The caller may pass false until the deadline is
-//     within [stoppedEarly].
+//   - stopped: the node is suspended, for example by SIGSTOP. The caller need only check this shortly before
+//     the deadline; see [stoppedEarly].
 //   - held: the guard holds the write locks of all databases.
 //   - v: the lease deadline, and the databases that are still to be made read-only.
 func decide(now time.Duration, dead, stopped, held bool, v view) decision {
@@ -72,27 +72,29 @@ func decide(now time.Duration, dead, stopped, held bool, v view) decision {
 // node's lease can expire.
 func (v view) needsGuard() bool { return len(v.table.Databases) > 0 && v.deadline != forever }
 
-// grace returns how long past the lease deadline the guard process still waits for a renewal. It waits only if
-// it holds every database's write lock, so that nothing can be written in the meantime.
+// grace returns the extra time that the node gets to renew an expired lease before the guard process marks the
+// databases read-only. The extra time applies only if the guard holds every database's write lock, so that
+// nothing can be written meanwhile.
 func grace(t table) time.Duration { return t.Margin / 4 }
 
 // holdEarly returns how long before the lease deadline to start blocking writers. A healthy node is not
 // affected, because it renews its lease much earlier.
 func holdEarly(t table) time.Duration { return t.Margin }
 
-// stoppedEarly returns how long before the lease deadline to block writers if the node is suspended, as by
-// SIGSTOP. Such a node cannot renew its lease, so there is little reason to wait.
+// stoppedEarly returns the guard's lead time for a suspended node, such as one stopped by SIGSTOP. The guard
+// process starts blocking writers this long before the lease deadline. A suspended node cannot renew its lease,
+// so there is little reason to wait.
 func stoppedEarly(t table) time.Duration { return max((t.Lease-t.Margin)/2, t.Margin) }
 
 // killTimeout returns how long a running node may hold a write lock after its lease ends. The guard process
-// then kills the node, because it needs the lock to make the database read-only.
+// needs that lock to make the database read-only, so it kills the node after this timeout.
 //
 // The wait is safe, because the node's lock also blocks applications.
 func (v view) killTimeout() time.Duration { return v.table.Lease }
 
-// lastLease remembers the highest lease deadline of an epoch, in order to measure whether the guard process
-// blocked writers in time. The current deadline is unsuitable: a node can give up its lease early, while the
-// voters still honor the full lease.
+// lastLease remembers the latest deadline that the node's lease has had in an epoch. The voters wait for that
+// deadline even if the node gives up its lease early. So that deadline, not the current one, determines whether
+// writers were blocked in time.
 type lastLease struct {
 	epoch    uint64
 	deadline time.Duration

@@ -23,11 +23,11 @@
 // later, called the margin. To be on time, the guard does as much as possible in advance:
 //
 //  1. When the node lists a database as writable, the guard opens its files.
-//  2. If the node is suspended with about half the lease left, the guard takes the write locks. It queues
-//     behind any active writer.
+//  2. When about half the lease is left, the guard starts checking whether the node is suspended. If so, the
+//     guard takes the write locks, queuing behind any active writer.
 //  3. One margin before the deadline, the guard takes the write locks even if the node is running.
-//  4. At the deadline, a guard that holds all the locks waits another quarter margin for a lease renewal. A
-//     guard that lacks a lock skips this wait.
+//  4. At the deadline, the guard gives the node a little more time to renew the lease: a quarter of the margin.
+//     It does so only if it holds all the locks.
 //  5. The guard writes the fence marks, syncs them to disk, and notifies the voters.
 //
 // Until the last step, the node can still renew its lease. The guard then releases the locks, and applications
@@ -50,8 +50,8 @@
 //   - A node that cannot write the fence mark may hold the write lock instead. If it reports this, the guard
 //     does not kill it.
 //   - Writers are blocked even if the files are damaged or the disk is full. If the fence mark cannot be
-//     written, the guard holds the write lock or invalidates the wal-index, and does not notify the voters. It
-//     keeps running until the mark is written or the node takes over.
+//     written, the guard holds the write lock or invalidates the wal-index, and does not notify the voters. The
+//     guard keeps running until the mark is written or the node takes over the fencing.
 //
 // # Shared memory
 //

@@ -20,8 +20,8 @@ const (
 	// fencedAll means that the guard process has durably made each database read-only, or found its file
 	// missing.
 	fencedAll outcome = iota
-	// fencedByNode means that the node, not its guard process, made one of the databases read-only. Notifying
-	// the voters is then the node's job.
+	// fencedByNode means that the node made one of the databases read-only before the guard process could. It
+	// is then the node's job to tell the voters that writes have stopped.
 	fencedByNode
 	// unfenceable means that a database could not be made read-only because its path is not a regular file.
 	unfenceable
@@ -31,14 +31,14 @@ const (
 
 const (
 	// superviseInterval is how often the guard process checks on the node while making databases read-only. The
-	// node may have done that work itself, or may be hung with a write lock.
+	// guard skips a database that the node has already handled, and kills a hung node that holds a write lock.
 	superviseInterval = 5 * time.Millisecond
 	// retryInterval is the delay after a failed attempt to fence.
 	retryInterval = 200 * time.Millisecond
 	// maxFenceOps limits how many databases are opened concurrently, and separately how many are marked
 	// read-only. Each such operation occupies a thread.
 	//
-	// A database that waits to be marked is already locked, so the limit on marking lets no writes through.
+	// Waiting to be marked is safe, because the database's write lock is already held and blocks writers.
 	maxFenceOps = 32
 )
 
@@ -60,8 +60,8 @@ type job struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the job has finished
 	end  outcome       // result of the job; valid once done is closed
-	// blockedAt is when writes to the database stopped. It is valid only after the job has finished with the
-	// outcome [fencedAll].
+	// blockedAt is when writes to the database stopped. It is valid only once done is closed, and only if the
+	// end field is [fencedAll], which means success.
 	blockedAt time.Duration
 	// lockKept is set if a full disk prevented marking the database read-only. The write lock then stays held,
 	// to block writers instead.
@@ -77,8 +77,8 @@ func newFenceRound(g *guard, v view) *fenceRound {
 	return w
 }
 
-// run makes the databases read-only in parallel and returns the combined outcome. It runs in the guard process,
-// and leaves any remaining work to the node if the node restarts.
+// run makes the databases read-only in parallel and returns the combined outcome. If the node restarts
+// meanwhile, run stops early, because the node then makes the remaining databases read-only itself.
 func (w *fenceRound) run() outcome {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -116,12 +116,11 @@ func (w *fenceRound) run() outcome {
 	return end
 }
 
-// fence marks one database read-only on disk. It retries failures until ctx is done, because this process's
-// locks block writers only while it runs.
+// fence marks one database read-only on disk. A lock alone would vanish when this process exits, so fence
+// retries until the mark is written or ctx is done. It gives up if the path is missing or is not a regular
+// file.
 //
-// It gives up if the path is missing or is not a regular file.
-//
-// If the write lock is already held, cancellation does not prevent the first attempt.
+// If j already holds the write lock, fence makes one attempt even when ctx is done.
 func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	j.await(ctx)
 	warned := ""
@@ -155,8 +154,8 @@ func (w *fenceRound) fence(ctx context.Context, j *job) outcome {
 	return fencedByNode
 }
 
-// await waits for any goroutine that is still opening the database or acquiring its write lock, and records the
-// result. It cancels that goroutine when ctx is done.
+// await waits for the job's background operation, if there is one, and records the result. That operation
+// either opens the database or acquires the write lock. When ctx is done, await cancels the operation.
 func (j *job) await(ctx context.Context) {
 	if op := j.op; op != nil {
 		select {
@@ -176,8 +175,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 	j.lockKept = false
 	if j.heldAt == 0 {
 		if err := withToken(w.opening, func() error { return j.fence.Open(ctx) }); err != nil {
-			// The database failed to open, perhaps because it is damaged. Fence can still lock writers out of a
-			// damaged database, by invalidating its wal-index.
+			// The database failed to open, perhaps because it is damaged. Call the Fence method anyway: it can
+			// lock writers out by invalidating the wal-index, which needs no readable database.
 			err = j.fence.Fence(ctx)
 			j.blockedAt = bootTime()
 			return err
@@ -191,8 +190,8 @@ func (w *fenceRound) tryFence(ctx context.Context, j *job) error {
 		j.blockedAt = j.heldAt
 	}
 	j.heldAt = 0
-	// Limit concurrent writes to database headers. The write lock is already held, so no goroutine occupies a
-	// slot while waiting for an application.
+	// The w.marking semaphore limits how many databases are marked read-only at once. The write lock was taken
+	// beforehand, so that a wait for an application's transaction never ties up the semaphore.
 	err := withToken(w.marking, func() error { return j.fence.Fence(ctx) })
 	j.lockKept = errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 	return err
@@ -205,10 +204,12 @@ func withToken(tokens chan struct{}, do func() error) error {
 	return do()
 }
 
-// supervise checks on the node while its guard process is making the databases read-only. The guard drops work
-// that the node takes over. The result is true if the node has restarted and so takes over all of it.
+// supervise runs periodically while the guard process is making the node's databases read-only. It cancels the
+// job for any database that the node no longer lists as writable. It returns true if the node has restarted and
+// so takes over all jobs.
 //
-// A hung node that holds a write lock is killed, unless it has announced that lock with [Client.Locked].
+// supervise also kills a hung node that holds a write lock. Locks that the node has reported through
+// [Client.Locked] are exempt.
 func (w *fenceRound) supervise() (superseded bool) {
 	g, now := w.g, bootTime()
 	g.page.setBeat(now)

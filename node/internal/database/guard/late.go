@@ -8,16 +8,16 @@ import (
 	"github.com/lsnode/lsnode/walstream/durable"
 )
 
-// lateFile names a file in the data directory that counts how often the guard process blocked writers too late.
-// That means after both the lease deadline and the safety margin had passed. The guard writes the file, and the
-// node reads it for its status. See [Late].
+// lateFile names a file in the data directory that counts the guard process's failures to block writers in
+// time. "In time" means before another node may start writing, which is shortly after the lease deadline. The
+// node reads the file for its status. See [Late].
 const (
 	lateFile    = "guard-late.json"
 	lateVersion = 1
 )
 
-// Late summarizes the times when the guard process blocked writers only after the lease had expired at the
-// voters. Another node may already have been accepting writes.
+// A Late value summarizes incidents in which this host's writers were not blocked in time. In such an incident,
+// the voters already considered this node's lease expired, so another node may have been accepting writes too.
 type Late struct {
 	Count int           `json:"count"`
 	Worst time.Duration `json:"worst_ns"`

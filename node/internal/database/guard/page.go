@@ -66,12 +66,13 @@ type slot struct {
 	length   int
 	sum      uint32
 	number   uint64 // incremented each time the table of databases is written
-	// These are the duration and the safety margin of the current lease. If the duration is zero, the guard
-	// process uses the node's configured values instead.
+	// lease is the duration of the current lease. margin is the safety interval between its deadline and the
+	// time when another node may start writing. If lease is zero, the node's configured values apply instead.
 	lease, margin time.Duration
 }
 
-// page is the memory file that the node shares with its guard process. Its first 4096 bytes are accessed
+// A page is the shared memory file through which the node publishes its lease and its writable databases. The
+// reader is the guard, a separate process that enforces the lease. The first 4096 bytes are accessed
 // atomically, in 64-bit words.
 type page struct {
 	file  *os.File
@@ -179,7 +180,8 @@ func (p *page) get() slot {
 	}
 }
 
-// fenced returns the highest epoch in which the guard process has started to make databases read-only, or 0.
+// fenced returns the highest epoch in which the guard has intervened, or 0. The guard is a separate process
+// that makes the databases read-only if the node dies or its lease expires.
 func (p *page) fenced() uint64 { return p.load(wordFenced) }
 
 func (p *page) setFenced(epoch uint64) {
@@ -217,8 +219,8 @@ type view struct {
 	table table
 }
 
-// newView combines the node's lease state with its list of writable databases. Timing settings in the lease
-// state, if present, override the configured defaults.
+// newView builds a snapshot of the node's state for the guard process. The slot s provides the lease, and the
+// table t provides the writable databases. If s has timing settings, they override the defaults in t.
 func newView(s slot, t table) view {
 	if s.lease > 0 {
 		t.Lease, t.Margin = s.lease, s.margin
@@ -247,8 +249,8 @@ func (p *page) read() (view, error) {
 			p.cached, p.number = v.table, s.number
 			return newView(s, v.table), nil
 		}
-		// A concurrent update by the node can make the read fail, and the loop then retries. If there was no
-		// update, the error is real.
+		// Reading the table of databases can fail if the node updates the shared memory at the same time. The
+		// loop then retries. If the update counter is unchanged, there was no such race, so return the error.
 		if p.load(wordTurn) == turn {
 			return view{slot: s}, err
 		}
@@ -265,9 +267,11 @@ type tableWriter struct {
 	number  uint64
 }
 
-// write stores the node's list of databases in shared memory, and records the list's location and checksum in
-// s. It alternates between two regions, so the current list stays intact. The guard process sees the new list
-// only after the caller publishes s with [page.put].
+// write stores the node's list of databases in shared memory. It alternates between two regions, so the current
+// list stays intact.
+//
+// The new list's location and checksum go into the slot argument. Readers see the new list only after the
+// caller publishes that slot with [page.put].
 func (t *tableWriter) write(p *page, s *slot, v table) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -286,8 +290,8 @@ func (t *tableWriter) write(p *page, s *slot, v table) error {
 	if _, err := p.file.WriteAt(b, region.offset); err != nil {
 		return fmt.Errorf("write table of databases: %w", err)
 	}
-	// The list alternates between two buffers. Switch only after a successful write, so that a retry cannot
-	// overwrite the last valid list.
+	// Shared memory has two regions for the list of databases, and writes alternate between them. Switch
+	// regions only after a successful write, so that a retry cannot overwrite the last valid list.
 	t.turn = turn
 	t.number++
 	s.offset, s.length, s.sum, s.number = region.offset, len(b), crc32.ChecksumIEEE(b), t.number

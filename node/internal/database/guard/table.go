@@ -12,13 +12,14 @@ import (
 type Database struct {
 	Name string `json:"name"`
 	Path string `json:"path"`
-	// Locked means that the node blocks writers by holding the write lock. It does so when it cannot write the
-	// read-only flag to the database header, typically because the disk is full.
+	// Locked is set if the node is holding the database's write lock to block writers. This is the fallback
+	// when the node cannot mark the file read-only, typically because the disk is full.
 	Locked bool `json:"locked,omitempty"`
 }
 
-// table holds the part of the node's state that rarely changes. The node shares it with the guard process as
-// JSON, starting after the first 4096 bytes of their shared memory file.
+// A table holds the node's timing settings, voters and writable databases, which rarely change. The node passes
+// it to the guard, the process that enforces the lease. It is stored as JSON, after the first 4096 bytes of
+// their shared memory file.
 type table struct {
 	Node   string        `json:"node"` // node ID
 	Margin time.Duration `json:"margin"`

@@ -55,22 +55,23 @@ type asyncOp struct {
 	// closed.
 	at  time.Duration
 	err error
-	// The hold flag is true if the operation acquires the write lock, and false if it opens the database.
+	// The hold flag identifies this background goroutine's task: true for acquiring the write lock, false for
+	// opening the database.
 	hold bool
 }
 
-// newTarget starts watching a writable database, which it opens in the background.
+// newTarget opens a writable database in the background, so that it can be made read-only quickly later.
 //
-// Two handles on one file in the same process would break each other's SQLite locks. The open therefore waits
-// on the "before" channel, which signals that any earlier handle is closed.
+// Two handles on one file in the same process would break each other's SQLite locks. So the file is not opened
+// until the "before" channel signals that the previous handle is closed.
 func newTarget(db Database, before <-chan struct{}, tokens chan struct{}) *target {
 	t := &target{Database: db, fence: apply.NewEmergencyFence(db.Path), tokens: tokens, closed: make(chan struct{})}
 	t.prepare(before)
 	return t
 }
 
-// startOp runs the callback in a new goroutine, which has exclusive use of the database's files until it ends.
-// The hold argument is true if the callback takes the write lock.
+// startOp runs the callback in a new goroutine. Until that goroutine ends, no other may use t.fence. Set "hold"
+// if the callback takes the write lock, so that its success is recorded as holding the lock.
 func (t *target) startOp(hold bool, do func(context.Context) error) {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &asyncOp{stop: stop, done: make(chan struct{}), hold: hold}
@@ -128,8 +129,8 @@ func (t *target) idle() bool {
 	return true
 }
 
-// hold tries to acquire the database's write lock without blocking. If the lock is busy, a goroutine waits for
-// it. If the database is not open yet, the caller must try again later.
+// hold starts acquiring the database's write lock, and never blocks. If the lock is busy, a background
+// goroutine acquires it and leaves it held. If the database is not open yet, the caller must try again later.
 func (t *target) hold() {
 	if t.wantedAt == 0 {
 		t.wantedAt = bootTime()

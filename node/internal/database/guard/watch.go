@@ -29,8 +29,8 @@ const (
 // that wraps it.
 var ErrNotStarted = errors.New("a guard is started by its node, not by hand")
 
-// lingerTime limits how long the guard process waits for its dead node to restart. Meanwhile it keeps open the
-// databases that it made read-only, so that SQLite does not delete their WALs.
+// lingerTime limits how long the guard process keeps the databases open after the node has died. SQLite deletes
+// a WAL when the last connection closes, and the restarted node needs the WAL to count unreplicated commits.
 const lingerTime = time.Minute
 
 // wakeDelay is the longest time that the guard process waits before it reacts to a change notification from the
@@ -54,8 +54,9 @@ type guard struct {
 	// process has closed that database's files.
 	closing map[string]chan struct{}
 	opening chan struct{} // semaphore that limits concurrent opens
-	// restorePriority undoes the real-time priority that all threads get while writers are blocked. It is nil
-	// if the threads are not boosted.
+	// restorePriority returns this process's threads to normal priority. They get real-time priority while
+	// blocking the applications' writes, so that a busy machine does not delay them. The field is nil while the
+	// priority is not raised.
 	restorePriority func()
 	// targetsKey detects changes in which databases need watching, so that most polls can skip updating them.
 	targetsKey targetsKey
@@ -64,8 +65,8 @@ type guard struct {
 	lease   lastLease
 	// notifications tracks the goroutines that tell the voters that the databases are read-only.
 	notifications sync.WaitGroup
-	// linger keeps databases open for a while after the node dies. SQLite deletes a WAL when the last
-	// connection closes, and the restarted node needs to read it.
+	// linger holds the databases that this guard process keeps open for a while after the node dies. SQLite
+	// deletes a WAL when the last connection closes, and the restarted node needs to read that WAL.
 	linger []*fenceRound
 	// runID identifies the run of the node that started this process. A different ID means that the node has
 	// restarted.
@@ -184,8 +185,9 @@ func (g *guard) watch() error {
 	}
 }
 
-// The stopped method reports whether the node is suspended, as by SIGSTOP. It skips the check and returns false
-// unless a database is writable and at most [stoppedEarly] remains until the lease deadline.
+// The stopped method reports whether the node is suspended, as by SIGSTOP. This matters only when a database is
+// writable and the lease deadline is near (see [stoppedEarly]). At other times, the method returns false
+// without checking.
 func (g *guard) stopped(now time.Duration, v view) bool {
 	return v.needsGuard() && now >= v.deadline-stoppedEarly(v.table) && g.node.stopped()
 }
@@ -211,8 +213,8 @@ type targetsKey struct {
 	handledEpoch uint64
 }
 
-// maintainTargets keeps open the databases that the guard process may have to make read-only, so that it can do
-// so quickly. It closes databases that no longer need watching.
+// maintainTargets keeps the node's writable databases open in this process, so that they can be made read-only
+// quickly if the lease expires. It closes databases that no longer need this.
 func (g *guard) maintainTargets(now time.Duration, v view) {
 	if f := (targetsKey{table: v.number, needsGuard: v.needsGuard(), handledEpoch: g.handled.epoch}); f != g.targetsKey {
 		g.targetsKey = f
@@ -263,8 +265,8 @@ func (g *guard) syncTargets(v view) {
 }
 
 // release lets applications write again by releasing the databases' write locks, typically because the node has
-// renewed its lease. It also undoes the real-time priority that this process's threads were given for blocking
-// writers.
+// renewed its lease. It also ends the real-time priority that helped the guard process take those locks on
+// time.
 func (g *guard) release() {
 	defer g.unboost()
 	for _, t := range g.targets {
@@ -274,9 +276,9 @@ func (g *guard) release() {
 	}
 }
 
-// unhandled returns the node's writable databases, except those that the guard process has already tried to
-// make read-only in the current epoch. Those need no second attempt, because the node cannot make them writable
-// again in the same epoch.
+// The unhandled method returns the databases that the guard process has not yet tried to make read-only in the
+// current epoch. The node may still list the others as writable, but they need no second attempt: the node
+// cannot restore write access in the same epoch.
 func (g *guard) unhandled(v view) []Database {
 	if v.epoch != g.handled.epoch {
 		return v.table.Databases
@@ -326,12 +328,12 @@ func (g *guard) unboost() {
 	}
 }
 
-// seal records in shared memory that v's epoch is fenced, which forbids the node to make more databases
-// writable in that epoch. It returns v with an up-to-date list of writable databases.
+// The seal method forbids the node to make any more databases writable in v's epoch, by storing that epoch in
+// shared memory. It returns v with an up-to-date list of writable databases.
 //
-// The node may be making a database writable concurrently. The node lists the database and then checks the
-// fenced epoch, while seal sets the fenced epoch and then reads the list. So at least one side sees the other's
-// change.
+// The node may be making a database writable concurrently. The node adds the database to the shared list and
+// then reads the stored epoch. seal stores the epoch and then reads the list. So at least one side sees the
+// other's change.
 func (g *guard) seal(v view) view {
 	g.page.setFenced(v.epoch)
 	now, err := g.page.read()
@@ -344,10 +346,11 @@ func (g *guard) seal(v view) view {
 	return v
 }
 
-// fenceAll makes all watched databases read-only. It then tells the voters, so that they can elect a new
-// primary without waiting for the lease to expire.
+// fenceAll runs in the guard process and makes the node's writable databases read-only. It then notifies the
+// voters, so that they can elect a new primary without waiting for the lease to expire.
 //
-// It sends no message if a database stays writable, or if the node takes over any of the work.
+// The voters are notified only if the guard itself has blocked writes to every database. If the node handled
+// any of them, notifying is the node's job.
 func (g *guard) fenceAll(v view) {
 	began := time.Now()
 	dead := g.node.dead()
@@ -387,10 +390,11 @@ func (g *guard) fenceAll(v view) {
 	}
 }
 
-// recordIfLate logs and counts a failure to block writers before another node could become primary.
+// recordIfLate logs and counts an incident if writers were blocked too late. "Too late" means that another node
+// could already have become primary.
 //
-// The "left" argument is the lease time that remained when writers were blocked. It is negative after the
-// deadline.
+// The "left" argument is the lease time that remained when writers were blocked, and is negative after the
+// deadline. The "waited" argument is the time spent waiting for the write lock.
 func (g *guard) recordIfLate(v view, left, waited time.Duration) {
 	late := -left - v.table.Margin
 	if late <= 0 {
