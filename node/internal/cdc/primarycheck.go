@@ -26,8 +26,8 @@ type sinksResponse struct {
 	Sinks map[string][]string `json:"sinks"`
 }
 
-// The missing method returns the command-line option that the primary would need to deliver db's row changes to
-// the named receiver. It returns "" if nothing is missing.
+// This method returns the command-line option that the primary lacks for delivering db's row changes to the
+// named receiver. It returns "" if the primary has all the required options.
 func (r sinksResponse) missing(receiver, db string) string {
 	patterns, configured := r.Sinks[receiver]
 	switch {
@@ -56,18 +56,19 @@ func (s *senders) handleSinks(context.Context, string, []byte) (any, error) {
 // the mistake.
 type primaryCheck struct {
 	mu sync.Mutex
-	// epoch identifies the primary whose settings were last compared with this node's, or is 0 if none were.
-	// Guarded by mu.
+	// The primary's epoch when this node last checked which receivers of row changes the primary has
+	// configured. It is 0 before the first check. Guarded by mu.
 	epoch    uint64
 	name     string        // name of the primary; guarded by mu
 	response sinksResponse // guarded by mu
-	// When this node first noticed that the primary is not configured to send a database's changes to a
-	// receiver. Guarded by mu.
+	// The map has an entry for each database and sink, such as a webhook, that this node is configured for but
+	// the primary is not. The value is the time when the mismatch was first noticed. Guarded by mu.
 	since map[sink.Pair]time.Time
 }
 
-// problem returns an error if the primary of the given epoch is known not to deliver db's row changes to the
-// named receiver. The returned time is when this was first noticed.
+// The problem method returns an error if the last check found that the primary is not configured to send db's
+// row changes to the named receiver. It also returns when this was first noticed. A check from another epoch is
+// ignored.
 func (c *primaryCheck) problem(epoch uint64, receiver, db string) (time.Time, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"github.com/lsnode/lsnode/node/internal/cdc/sink"
 )
 
-// A sink is a receiver of row changes. If a sink is configured on a follower but not on the primary, the
-// follower must report which option the primary lacks. The report must not carry over to the next primary.
+// Only the primary delivers row changes to sinks such as webhooks. If a sink is configured only on a follower,
+// primaryCheck.problem must return an error that names the option the primary lacks. The error must disappear
+// once there is a new primary.
 func TestPrimaryCheck(t *testing.T) {
 	var c primaryCheck
 	pairs := []sink.Pair{{Receiver: "crm", Database: "app"}}

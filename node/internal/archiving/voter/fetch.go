@@ -21,11 +21,11 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// Fetch advances a database to the target position, using recent commits that a previous primary stored in the
-// archive voter.
+// Fetch advances a database to the target position. It downloads recent commits from the archive voter, an
+// object store where a previous primary saved them.
 //
 // If those commits do not continue from this node's position, or if *repair is true, Fetch first rebuilds the
-// replica with the help of the archived database. It then sets *repair to false.
+// replica from the archive plus those commits. It then sets *repair to false.
 func (v *Archive) Fetch(ctx context.Context, d *database.Database, epoch walstream.Epoch, timeline state.Line,
 	target promote.Target, repair *bool) error {
 	source := &voterlog.Source{

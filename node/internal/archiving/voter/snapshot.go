@@ -14,8 +14,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/pull"
 )
 
-// errNotOpen means that a new primary is not ready to upload a full copy of a database. It must first open the
-// database and check how much of it is archived, because the copy may be unnecessary.
+// errNotOpen postpones the upload of a database snapshot. It means that a new primary has not yet opened the
+// database or learned how much of it is archived. If enough is archived, no snapshot is needed.
 var errNotOpen = errors.New("the database is not writable yet")
 
 // snapshotTxn returns a full database as one transaction that writes every page. It copies the pages to a

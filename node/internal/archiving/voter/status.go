@@ -33,15 +33,15 @@ func (v *Archive) ApplyConfig(ctx context.Context) {
 	}
 }
 
-// Status describes the archive's role as a tiebreaking voter between two hosts. It returns nil if that feature
-// is neither configured nor possible.
+// Status reports whether the archive's object store votes in elections, so that a two-host cluster can survive
+// the loss of one host. It returns nil if the feature is off and does not apply to this cluster.
 func (v *Archive) Status(a api.Archive) *api.ArchiveVote {
 	if v.Config.Archive == "" {
 		return nil
 	}
 	vote, hosts := v.Cluster.ArchiveVote(), v.Cluster.VotingHosts()
-	// The status suggests using the archive as a tiebreaker if exactly two nodes may vote and neither is a
-	// witness.
+	// Two voters have no majority once one of them fails. Count the nodes that may vote, so that the status can
+	// suggest a third vote for the archive's object store. A cluster with a witness gets no such suggestion.
 	able, alive, witness := 0, 0, false
 	for _, m := range v.Cluster.State().Nodes {
 		witness = witness || m.Witness

@@ -16,9 +16,9 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// archivedPosition returns the position of a database's last commit in the first archive destination, the one
-// that acts as a voter. It returns zero if no archiver is running, or if the local log cannot continue from
-// that commit.
+// archivedPosition returns the position of a database's last archived commit. It checks only the first of the
+// archive's destinations. It returns zero if no archiver is running, or if this node's transaction log does not
+// contain that position.
 func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Position {
 	if r.Archiver == nil {
 		return walstream.Position{}
@@ -31,16 +31,16 @@ func (v *Archive) archivedPosition(r *role.Session, name string) walstream.Posit
 	return at
 }
 
-// tailStart chooses the position from which the primary copies its log to the archive voter. Normally that is
-// the last archived position.
+// tailStart returns the position after which the primary uploads its transaction log to the archive voter, an
+// object store that counts toward a quorum. Normally that is the last archived position.
 //
-// If another host is further behind, the copy starts at that host's position where possible, so that the host
-// can catch up from it.
+// If another host is further behind, the upload starts at that host's position where possible. The host can
+// then catch up from the uploaded records.
 func (v *Archive) tailStart(r *role.Session, name string) walstream.Position {
 	log := v.Shared.TXLog
 	at := v.archivedPosition(r, name)
-	// Log records that only start a new epoch are not archived. Move the start position back over those
-	// records, so that the archive voter gets them too.
+	// A log record that only starts a new epoch is never archived, so it must be uploaded with the unarchived
+	// commits. Move the upload's starting position back to include such records.
 	for !at.IsZero() && at.Epoch > 0 {
 		before, ok := log.Floor(name, walstream.Position{Epoch: at.Epoch - 1, TXID: at.TXID})
 		if !ok || before.TXID != at.TXID || before.Checksum != at.Checksum {
@@ -67,8 +67,8 @@ type termState struct {
 	mu      sync.Mutex
 	builder *voterlog.Builder // prepares commits for the current archive voter; nil until needed; guarded by mu
 	sweptAt time.Time         // when sweep last started deleting unreferenced objects; guarded by mu
-	// The listed field holds the keys of stored objects that the last cleanup found unused. The next cleanup
-	// may delete only these. Guarded by mu.
+	// Keys of the stored objects that the last cleanup found unused. The next cleanup may delete only these,
+	// which gives a running restore time to finish reading them. Guarded by mu.
 	listed []string
 
 	raceChecked bool  // whether raceErr holds a conclusive result of checkConditionalWrites
@@ -96,9 +96,9 @@ func (h *termState) checkConditionalWrites() error {
 // raceCheckTimeout limits one call to checkConditionalWrites.
 const raceCheckTimeout = 30 * time.Second
 
-// currentBuilder returns the Builder that prepares commits for storage in the archive voter (the object store
-// that casts the third vote). It creates a Builder on first use, and again if the cluster has replaced the
-// voter.
+// currentBuilder returns the Builder that prepares commits for upload to the archive voter, an object store
+// that counts toward a quorum. It creates a Builder on first use, and again whenever the archive voter's ID
+// changes.
 func (h *termState) currentBuilder() *voterlog.Builder {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -120,8 +120,8 @@ func (h *termState) currentBuilder() *voterlog.Builder {
 			}
 			return create(ctx, st, key, body)
 		},
-		// The secret that Publish uploads can decrypt recent commits, so protect it with the archive's
-		// encryption, if there is any.
+		// Publish uploads the key with which a restore decrypts unarchived commits. The key is secret, so write
+		// it through the archive's encryption, if any is configured.
 		Publish: func(ctx context.Context, key string, reader []byte) error {
 			st, err := h.archives.OpenStore(ctx, h.Config.Archive)
 			if err != nil {
@@ -151,17 +151,18 @@ func (v *Archive) Held(old archivevoter.Held) archivevoter.Held {
 	return h.currentBuilder().Held(old)
 }
 
-// sweepInterval is the minimum time between two sweeps. A sweep deletes obsolete uploads from the object store
-// that acts as the cluster's third voter.
+// sweepInterval is the minimum time between two sweeps. A sweep deletes uploaded chunks of the transaction log
+// from the object store once they are no longer needed.
 const sweepInterval = 2 * time.Minute
 
-// sweep deletes uploaded objects that the archive voter no longer needs. Its argument lists the commits still
-// in use. It works in the background, at most once per sweepInterval for a given voter.
+// sweep deletes obsolete chunks of the transaction log from the object store, in the background. It keeps the
+// chunks listed in the held parameter. It runs at most once per sweepInterval for a given voter ID.
 //
-// An object is deleted only after two consecutive sweeps have found it unused. That gives a running restore
-// time to read it.
+// A chunk is deleted only after two consecutive sweeps have found it unused. The delay lets a running restore
+// finish reading it.
 //
-// The rule also protects a new primary's uploads: a deposed primary's term ends before it can sweep twice.
+// The delay also keeps a deposed primary from deleting its successor's uploads, because its term ends before
+// the second sweep.
 func (h *termState) sweep(held archivevoter.Held) {
 	h.mu.Lock()
 	builder, listed, due := h.builder, h.listed, time.Since(h.sweptAt) > sweepInterval
@@ -194,17 +195,19 @@ func (h *termState) sweep(held archivevoter.Held) {
 	})
 }
 
-// awaitWritable blocks until a two-host cluster needs the archive for a quorum, because the second host is down
-// or slow. It also waits until the archive is ready for another write.
+// awaitWritable blocks until the primary should write commits to the archive's object store, which substitutes
+// for a follower that is down or slow. It also waits until the store's rate limit allows a write.
 func (h *termState) awaitWritable(ctx context.Context) error {
 	urgent, cancel := context.WithTimeout(ctx, slowDiskTimeout)
 	defer cancel()
 	return h.Cluster.AwaitArchive(ctx, urgent)
 }
 
-// requestDurable stores the commits up to the given positions in the object store that acts as third voter, so
-// that they count toward a quorum. It then calls onDurable with the positions that the store has, which may be
-// earlier than requested. The caller must call [termState.awaitWritable] first.
+// requestDurable writes each database's commits, up to its entry in positions, to the archive voter. That is an
+// object store that counts toward a quorum like a follower.
+//
+// It then passes the stored positions to onDurable, even if some fall short. The caller must call
+// [termState.awaitWritable] first.
 func (h *termState) requestDurable(ctx context.Context, positions map[string]walstream.Position,
 	onDurable func(map[string]walstream.Position)) error {
 	notReady := h.prepare(ctx, slices.Sorted(maps.Keys(positions)))
@@ -232,8 +235,8 @@ func (h *termState) requestDurable(ctx context.Context, positions map[string]wal
 	return nil
 }
 
-// prepare does the slow part of storing new commits in the archive voter: it reads them from the log and
-// uploads the large ones. It returns an error for each database that has failed or is still in progress.
+// prepare calls [voterlog.Builder.Prepare] concurrently for the named databases, to get their new commits ready
+// for the object store. It returns an error for each database that has failed or is still in progress.
 //
 // Once one database has succeeded, the others get at most batchDelay, so that a slow upload does not hold up
 // the rest. Unfinished uploads continue in the background for a later call.
@@ -285,11 +288,9 @@ var errSlow = errors.New("the upload to the archive voter is still in progress")
 // voter.
 const slowDiskTimeout = time.Second
 
-// BeginTerm sets up the state for a new term as primary. It returns the functions that the primary uses to
-// reach a quorum.
-//
-// The first function asks a voter to make commits durable. The second waits until that voter is ready to be
-// asked. Hosts are always ready; only the archive can make it wait.
+// BeginTerm sets up a new term as primary. It returns two functions for reaching a quorum:
+//   - request asks a voter to make commits durable. A voter is a host or the archive's object store.
+//   - await blocks until a voter is ready for a request. For a host, it returns immediately.
 func (v *Archive) BeginTerm(r *role.Session) (request quorum.RequestFunc, await func(context.Context, string) error) {
 	hosts, h := quorum.HostRequester(v.Cluster, r.Epoch), &termState{Archive: v, term: r}
 	v.current.Store(h)

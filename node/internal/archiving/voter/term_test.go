@@ -10,8 +10,8 @@ import (
 	"github.com/lsnode/lsnode/node/internal/replication/role"
 )
 
-// Cleanup keeps an uploaded log chunk for one more round after the chunk becomes obsolete, because a restore
-// may still be reading it.
+// An uploaded chunk of the transaction log must survive the first sweep that finds it unused, because a restore
+// may still be reading it. The second sweep must delete it.
 func TestSweepKeepsJustDroppedObject(t *testing.T) {
 	st, key := store.NewMemory(nil), archivevoter.Folder("voter-x")+"app/part"
 	if err := st.Put(t.Context(), key, store.Bytes(nil), nil); err != nil {

@@ -29,9 +29,9 @@ type Config struct {
 	Log Log
 	// Put durably writes a chunk of encrypted log records to the object store.
 	Put func(ctx context.Context, key string, body store.Body) error
-	// From returns the position after which to start copying a database's log. The archive must have every
-	// commit up to that position. If there is no such position in the log, From returns zero, and the full
-	// database is uploaded.
+	// The From callback returns a position in db's transaction log. The Builder uploads the records after it,
+	// so all commits up to it must already be archived. If the log has no such position, the callback returns
+	// zero, and the Builder uploads the full database.
 	From func(db string) walstream.Position
 	// Snapshot returns the full database as one transaction that writes every page. The implementation must
 	// ensure that the commits in the snapshot are durable in the local log. The Builder calls done after
@@ -47,7 +47,8 @@ type Config struct {
 	Key []byte
 }
 
-// Size limits for the log records that a two-host cluster stores in the archive to reach a quorum.
+// Size limits for uploading the transaction log in chunks. A two-host cluster uploads its log to an object
+// store when the follower is down or slow.
 const (
 	// maxInline is the size in bytes above which a chunk of log records always gets its own object. Smaller
 	// chunks can be embedded in the archive voter's record, the object that holds its state. That saves an
@@ -55,36 +56,36 @@ const (
 	maxInline = 32 << 10
 	// alwaysInline is the size in bytes up to which a chunk of log records is never worth a separate upload.
 	alwaysInline = 1 << 10
-	// maxTotalInline limits the bytes of log records that are embedded in the archive voter's record, the
-	// object that holds its state. The limit covers all databases. Beyond it, all but tiny chunks are uploaded
-	// separately.
+	// maxTotalInline limits the total bytes of transaction log chunks that are stored inline, across all
+	// databases. Inline chunks share one object in the store. Beyond this limit, a new chunk gets its own
+	// object, unless it fits in alwaysInline bytes.
 	maxTotalInline = 256 << 10
 	// maxPart is the uncompressed size at which a chunk of log records is uploaded and the next chunk starts.
 	maxPart = 4 << 20
-	// maxRetainedParts is the number of log chunks per database above which old chunks are dropped. A chunk is
-	// kept until its commits are archived.
+	// maxRetainedParts is a soft limit on the number of transaction log chunks retained per database. Above it,
+	// the oldest chunks are dropped, but only those whose commits are already archived.
 	maxRetainedParts = 100
-	// maxRetainedBytes is the total size of a database's uploaded log chunks above which old chunks are
-	// dropped. A chunk is kept until its commits are archived.
+	// maxRetainedBytes is a soft limit on the total size of one database's uploaded transaction log chunks.
+	// Above it, the oldest chunks are dropped, but only if the archive has its own copy of their commits.
 	maxRetainedBytes = 64 << 20
 )
 
-// Builder prepares each database's recent log records for storage in the archive voter (the object store that
-// casts the third vote). A Builder serves one term of a primary. It is safe for concurrent use.
+// Builder prepares each database's recent log records for the archive voter, an object store that counts toward
+// a two-host cluster's quorum. A Builder serves one term of a primary. It is safe for concurrent use.
 type Builder struct {
 	cfg Config
 
 	mu sync.Mutex
-	// tails holds each database's log chunks, as of its last successful [Builder.Prepare]. Every object that
-	// they refer to has been fully uploaded. Guarded by mu.
+	// tails maps each database name to its recent transaction log records, as of its last successful
+	// [Builder.Prepare]. Large records are in the object store, and their uploads are complete. Guarded by mu.
 	tails map[string]archivevoter.Tail
 	// locks holds one lock per database; see lockDatabase. The map is guarded by mu.
 	locks         map[string]chan struct{}
 	snapshotSlots chan struct{} // semaphore that limits concurrent uploads of full databases
 
 	publishMu sync.Mutex
-	// restoreKeyObject names the object that holds the decryption key for restores. It is empty until that
-	// object is uploaded. Guarded by publishMu.
+	// Name of the uploaded object that contains the key with which a restore decrypts recent commits. It is ""
+	// until the upload succeeds. Guarded by publishMu.
 	restoreKeyObject string
 }
 
@@ -97,11 +98,10 @@ func NewBuilder(cfg Config) *Builder {
 // Voter returns the ID under which the archive votes in the cluster.
 func (m *Builder) Voter() string { return m.cfg.ID }
 
-// Prepare gets a database's new, durable log records ready to be stored in the archive voter, and uploads the
-// large ones. The last argument lists the records that are already stored.
+// Prepare splits db's new, durable log records into chunks. It uploads large chunks to the object store, and
+// keeps small ones in memory for [Builder.Held]. The held parameter lists the chunks that are already stored.
 //
-// The work is tied to the primary's term, and continues if ctx is canceled. Canceling ctx only aborts the wait
-// for a concurrent call.
+// Canceling ctx only aborts the wait for a concurrent call. The work itself is canceled by the term context.
 func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevoter.Tail) error {
 	release, err := m.lockDatabase(ctx, db)
 	if err != nil {
@@ -123,7 +123,8 @@ func (m *Builder) Prepare(ctx, term context.Context, db string, held archivevote
 	parts, err := m.buildParts(term, db, t.End())
 	if err != nil {
 		m.mu.Lock()
-		// Drop the cached log chunks, so that the next Prepare starts again from what the object store has.
+		// Reading or uploading the transaction log failed. Forget the upload progress for this database, so
+		// that the next Prepare starts again from what the object store has.
 		delete(m.tails, db)
 		m.mu.Unlock()
 		return fmt.Errorf("store commits of %s in the archive voter: %w", db, err)
@@ -155,11 +156,11 @@ func (m *Builder) lockDatabase(ctx context.Context, db string) (release func(), 
 	}
 }
 
-// initialTail returns the log chunks to which a new primary appends a database's commits. To avoid repeating
-// uploads, it reuses the chunks that are already stored.
+// initialTail returns a new primary's starting list of db's transaction log chunks. To avoid repeating uploads,
+// it normally returns the held parameter, which lists the chunks already in the object store.
 //
-// It starts afresh if the local log does not continue from those chunks, or if a restore could not decrypt
-// them.
+// It returns an empty list if the local log does not continue from those chunks. It also does so if an
+// unarchived chunk lacks the second copy that restores read.
 func (m *Builder) initialTail(db string, held archivevoter.Tail) archivevoter.Tail {
 	end := held.End()
 	lacksRestoreCopy := slices.ContainsFunc(m.unarchived(db, held).Parts,
@@ -181,8 +182,9 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 		}
 		size += p.Size
 	}
-	// A large transaction spans several chunks, which share one end position. The last condition makes the loop
-	// drop all of them together.
+	// Drop the oldest archived chunks of the log until the limits are met. A large transaction spans several
+	// chunks with the same To position. The last condition drops all of them, so that no partial transaction
+	// remains.
 	for done > 0 && (len(t.Parts) > maxRetainedParts || size > maxRetainedBytes || t.Parts[0].To == t.Archived) {
 		size -= t.Parts[0].Size
 		t.Archived, t.Parts = t.Parts[0].To, t.Parts[1:]
@@ -191,8 +193,8 @@ func (m *Builder) trim(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// inlineBytes returns the total size, across all databases, of the collected log records that are stored
-// inline. Inline records are small chunks that share one object instead of being uploaded separately.
+// inlineBytes returns the total size of the transaction log chunks that are stored inline, across all
+// databases. An inline chunk is embedded in a shared object instead of being uploaded as its own object.
 func (m *Builder) inlineBytes() (n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -212,8 +214,8 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		return nil, nil
 	}
 	var buf []byte
-	// finished counts the elements of parts whose To field is set. That position is known only when a
-	// transaction ends.
+	// Number of uploaded chunks whose end position, parts[i].To, is already set. A chunk can be uploaded in the
+	// middle of a transaction, but gets its position only when the transaction ends.
 	finished := 0
 	for b, err := range m.cfg.Log.Records(db, after) {
 		if err != nil {
@@ -234,8 +236,9 @@ func (m *Builder) buildParts(ctx context.Context, db string, after walstream.Pos
 		if !record.Last {
 			continue
 		}
-		// A position can only refer to a whole transaction. Give this transaction's position to all chunks that
-		// were uploaded while reading it.
+		// A transaction has just ended. The log chunks that were uploaded while it was being read have no end
+		// position yet. Give them all the position after this transaction, because no position can point inside
+		// a transaction.
 		for ; finished < len(parts); finished++ {
 			parts[finished].To = record.Post
 		}
@@ -276,8 +279,9 @@ func (m *Builder) uploadPart(ctx context.Context, db string, records []byte) (ar
 	return part, group.Wait()
 }
 
-// Held takes the list of stored log chunks for each database and returns a copy that includes the newly
-// prepared chunks. A database's last position never moves backward. Held does not wait for I/O.
+// The Held method returns a copy of the old map, updated with the transaction log chunks that [Builder.Prepare]
+// has produced for each database. A database's last position never moves backward. The method does not wait for
+// I/O.
 func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -291,12 +295,11 @@ func (m *Builder) Held(old archivevoter.Held) archivevoter.Held {
 	return next
 }
 
-// Unneeded filters a list of object keys down to those that can be deleted. It protects:
-//   - log chunks that the second argument refers to
-//   - log chunks that the Builder has prepared and still retains
+// Unneeded returns the keys of the objects that can safely be deleted from the object store. It leaves out:
+//   - transaction log chunks that are listed in the held parameter or retained by the Builder
 //   - all objects of a database whose [Builder.Prepare] is in progress
 //   - the decryption key for restores
-//   - the pieces of an oversized voter state, which package archivevoter manages
+//   - objects that package archivevoter deletes itself; see [archivevoter.IsContent]
 func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	m.publishMu.Lock()
 	keyObject := m.restoreKeyObject
@@ -312,8 +315,9 @@ func (m *Builder) Unneeded(keys []string, held archivevoter.Held) []string {
 	})
 }
 
-// Covers reports whether each database's stored commits reach that database's entry in positions. The last
-// stored commit must have the same epoch, and the same or a higher TXID.
+// Covers reports whether the object store has each database's commits up to positions[db]. The stored commits
+// are listed in held[db]. The last one must be in the same epoch as positions[db], with an equal or higher
+// TXID.
 func Covers(held archivevoter.Held, positions map[string]walstream.Position) bool {
 	for db, pos := range positions {
 		if end := held[db].End(); end.Epoch != pos.Epoch || end.TXID < pos.TXID {

@@ -9,7 +9,8 @@
 // handle tails:
 //   - [Builder] creates them from the primary's transaction log.
 //   - [Source] serves them to the next primary, so that it can catch up.
-//   - [Restorer] adds them to a restore from the archive, for example after all hosts are lost.
+//   - [Restorer] adds them to a restore, for example after all hosts are lost. It returns an [Overlay], a view
+//     of the archive in which a tail looks like ordinary archive segments.
 //
 // The data flows as follows:
 //
@@ -22,15 +23,13 @@
 // holds the voter's state. Larger parts are separate objects. Parts that are already archived are retained for
 // a while, so that a host that was briefly down can catch up without reading the whole database.
 //
-// If the primary's log does not reach back to the end of the archive, the tail starts with the full database.
-// Waiting for the archive instead would deadlock: archiving waits for a quorum, and the quorum waits for the
-// tail.
+// If the primary's log no longer has all unarchived commits, the tail starts with a snapshot of the database.
+// The primary cannot wait for the archive to catch up instead. A commit is archived only after it reaches a
+// quorum, and it needs the tail to reach that quorum.
 //
-// Tails are encrypted with the voter's key, which only the hosts have.
-//
-// A restore must work without any host, so the parts that are not archived yet are stored again under a restore
-// key. That key is derived from the voter's key. It is stored in the archive and protected by the archive's
-// encryption, if any.
+// Tails are encrypted with a key that only the hosts have. A restore must work without any host, so each
+// unarchived part has a second copy, encrypted with a separate restore key. The restore key is derived from the
+// hosts' key. It is stored in the archive and protected by the archive's encryption, if any.
 //
 // The package does not decide when to use the voter, and it does not modify databases.
 package voterlog

@@ -19,13 +19,14 @@ import (
 
 // Overlay is a view of an archive's store with extra segment files added. It is safe for concurrent use.
 //
-// A two-host cluster can store its latest commits in the archive voter, in a format that the restore code
+// A two-host cluster can upload its latest commits before they are archived, in a format that the restore code
 // cannot read. Overlay converts them to temporary local files and presents those as ordinary archive segments.
 type Overlay struct {
 	store.Store
 	segments []segment // sorted by key
-	// virtualDir is the key prefix of a made-up directory that lets a restore find a database that is not
-	// archived yet. It is "" if the archive has the database.
+	// virtualDir is the key prefix of a simulated archive directory, or "" if the archive has a real one for
+	// the database. A restore needs the simulated directory if all of the database's data is in the overlay's
+	// temporary files.
 	virtualDir string
 }
 
@@ -36,11 +37,11 @@ type segment struct {
 	file *ltxfile.File // the content, in temporary storage that lives as long as the Overlay
 }
 
-// addTail converts the commits after the given position into local archive segments. A zero position means that
-// the archive lacks the database, so the first segment is a snapshot.
+// addTail converts source's commits after the given position into temporary files in the archive's segment
+// format. A zero position means that the archive lacks the database, so the first segment is a snapshot.
 //
-// The primary stores commits in batches. The end of each batch also ends a segment, which makes it a restore
-// point.
+// The primary uploaded the commits in batches. Each batch becomes one segment, so that a restore can stop after
+// any batch.
 func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Position, dir string) (err error) {
 	manifest, err := s.manifest(ctx, source, at, dir)
 	if err != nil {
@@ -60,8 +61,8 @@ func (s *Overlay) addTail(ctx context.Context, source *Source, at walstream.Posi
 		if r.Post.TXID <= at.TXID || r.Kind != walstream.KindPages {
 			continue
 		}
-		// A zero Pre (the position before the transaction) marks a full copy of the database, which can follow
-		// any state.
+		// r.Pre is the position before the transaction. It is zero for a snapshot, which writes every page and
+		// so can be applied at any position. Fill it in, so that the check below finds no gap.
 		if r.Pre.IsZero() {
 			r.Pre = next
 		}
@@ -114,10 +115,10 @@ func (s *Overlay) put(o store.Object, f *ltxfile.File) {
 	slices.SortFunc(s.segments, func(x, y segment) int { return strings.Compare(x.Key, y.Key) })
 }
 
-// manifest returns the metadata of the archive directory to which the overlay adds its files. Normally that is
-// the directory of the database's newest epoch.
+// The manifest method returns the metadata of the archive directory in which s shows its extra segment files.
+// Normally that is the directory of the database's newest epoch.
 //
-// If the archive lacks the database, the position is zero, and the overlay simulates a directory.
+// A zero position means that the archive lacks the database. In that case the method simulates a directory.
 func (s *Overlay) manifest(ctx context.Context, source *Source, at walstream.Position,
 	dir string) (m layout.Epoch, err error) {
 	if !at.IsZero() {

@@ -23,13 +23,13 @@ import (
 // Restorer reads them from there.
 type Restorer struct {
 	Dir string // directory for temporary files
-	// Warn is called if a restore finds unarchived commits but cannot use them, because they do not continue
-	// from the last archived commit.
+	// Warn is called if a restore has to ignore recent commits that the primary uploaded separately from the
+	// archive. That happens when they do not continue from the last archived commit.
 	Warn func(error)
 }
 
-// The Places method applies [Restorer.Open] to each archive destination, so that a restore includes recent
-// commits that only the archive voter has.
+// Places returns a copy of the given archive destinations, each wrapped with [Restorer.Open]. A restore from
+// the wrapped destinations also includes commits that the primary has uploaded but not yet archived.
 func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	places = slices.Clone(places)
 	for i, p := range places {
@@ -44,20 +44,21 @@ func (r Restorer) Places(places []restore.Place, db string) []restore.Place {
 	return places
 }
 
-// Holds reports whether the store has recent commits of the database that it received as the cluster's third
-// voter. Those commits may have been archived since.
+// Holds reports whether st contains recent commits of db outside the regular archive. The primary of a two-host
+// cluster uploads such commits when its follower is unavailable. The archive may by now have the same commits.
 func (r Restorer) Holds(ctx context.Context, st store.Store, db string) (bool, error) {
 	held, _, err := newestTail(ctx, st, db)
 	return held != nil, err
 }
 
-// Open returns a view of an archive in which the database's unarchived commits appear as ordinary archive
-// segments. A two-host cluster stores such commits in the archive voter to reach a quorum.
+// Open returns a view of st in which db's unarchived commits appear as ordinary archive segments. A two-host
+// cluster uploads such commits to a separate area of st when its follower is unavailable.
 //
-// If it finds no usable commits, Open returns the store unchanged.
+// If it finds no usable commits, Open returns st unchanged.
 func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.Store, error) {
-	// Read the archive voter's commits first and the archive's end second. In the other order, a commit could
-	// be archived and dropped from the voter between the two reads, and neither read would see it.
+	// The store has two areas: a temporary one for recent commits, and the archive itself. Read the temporary
+	// area first. In the other order, a commit could move to the archive between the two reads, and neither
+	// read would see it.
 	held, id, err := newestTail(ctx, st, db)
 	if err != nil || held == nil {
 		return st, err
@@ -95,9 +96,9 @@ func (r Restorer) Open(ctx context.Context, st store.Store, db string) (store.St
 // archived commit.
 var errDiscontinuous = errors.New("the commits do not continue from the end of the archive")
 
-// Databases returns the sorted names of the databases for which the archive voter holds recent commits. Such a
-// database may not be archived yet. All given archive destinations are searched, except those that cannot be
-// opened.
+// Databases returns the sorted names of the databases that have recent commits stored outside the regular
+// archive. The list can include databases that the archive lacks entirely. It searches all given archive
+// destinations, except those that cannot be opened.
 func Databases(ctx context.Context, places []restore.Place) (names []string, err error) {
 	for _, p := range places {
 		st, err := p.Open(ctx)
@@ -116,9 +117,10 @@ func Databases(ctx context.Context, places []restore.Place) (names []string, err
 	return slices.Compact(names), nil
 }
 
-// newestTail returns the store's log of a database's recent commits, or nil if there is none. It also returns
-// the voter ID under which the log is filed. If there are several logs, it picks the one with the newest
-// commit.
+// newestTail returns the list of db's recent commits that a primary uploaded to st, or nil if there is none.
+//
+// The store gets an ID when it joins a cluster as a voter, and can hold one list per ID. newestTail returns the
+// list with the newest commit, and that list's ID.
 func newestTail(ctx context.Context, st store.Store, db string) (best *restoreTail, id string, err error) {
 	err = eachVoter(ctx, st, func(voter string, tails map[string][]byte) error {
 		if tails[db] == nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/txlog"
 )
 
-// lonePrimary simulates the primary of a two-host cluster whose other host is down. An in-memory object store
-// holds the archive and casts the third vote.
+// lonePrimary simulates the primary of a two-host cluster whose other host is down. It uses an in-memory object
+// store both for the archive and, in place of the missing host, for its latest commits.
 type lonePrimary struct {
 	t       *testing.T
 	world   *archivetest.World
@@ -97,8 +97,8 @@ func newLonePrimaryFrom(t *testing.T, keys *sealed.Keys, first walstream.TXID) *
 	return l
 }
 
-// commit appends test transactions to the primary's log, up to the given TXID. It also stores them in the
-// object store that acts as third voter.
+// commit appends test transactions to the primary's log, up to the given TXID. It also uploads them to the
+// object store, as a primary does to reach a quorum while its only follower is down.
 func (l *lonePrimary) commit(to walstream.TXID) {
 	l.t.Helper()
 	for at := l.log.Last("app").TXID; at < to; at++ {
@@ -156,8 +156,8 @@ func (l *lonePrimary) checkRestore(want walstream.TXID, target restore.Target) (
 	return warned
 }
 
-// A restore must recover the recent commits that a primary stored in the object store that acts as third voter.
-// This must work without any secret that only the hosts have.
+// A restore must recover the commits that a primary has uploaded but not yet archived. It must work after all
+// hosts are lost, so it cannot use the hosts' encryption key.
 func TestRestoresWhatIsHeld(t *testing.T) {
 	for name, encrypted := range map[string]bool{"plain": false, "encrypted": true} {
 		t.Run(name, func(t *testing.T) {
@@ -188,8 +188,8 @@ func TestRestoresWhatIsHeld(t *testing.T) {
 	}
 }
 
-// If the archive voter's recent commits do not continue from the end of the archive, a restore ignores them and
-// reports a warning.
+// A primary can upload recent commits before they are archived. If there is a gap between the last archived
+// commit and those commits, a restore must ignore them and report a warning.
 func TestDiscontinuousTail(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.world.Run("raw 4-6")

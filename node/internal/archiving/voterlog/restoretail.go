@@ -11,21 +11,20 @@ import (
 	"github.com/lsnode/lsnode/cluster/archivevoter"
 )
 
-// restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost. It
-// is stored as JSON in [archivevoter.Tail.Open].
+// restoreTail holds a database's most recent commits, so that they can be restored after all hosts are lost.
+// Its JSON encoding is stored in [archivevoter.Tail.Open].
 //
-// It has its own encryption key, which is stored in the archive. The hosts' key must not be stored there,
-// because it also decrypts the Raft state.
+// The commits are encrypted with a dedicated key, which is stored in the archive. The cluster's own key must
+// stay out of the archive, because that key also decrypts the Raft state.
 type restoreTail struct {
 	// Epoch and TXID identify the last stored commit. They are not encrypted. The commit's checksum is left
 	// out, because an unencrypted checksum would leak information about the database's content.
 	Epoch uint64 `json:"epoch"`
 	TXID  uint64 `json:"txid"`
-	// Key is an object name, not a secret. The named object in the archive contains the secret that decrypts
-	// the Sealed field.
+	// Key is the name of the archive object that contains the secret for decrypting the Sealed field.
 	Key string `json:"key"`
 	// Sealed is an encrypted [archivevoter.Tail], which lists a database's most recent commits. Large commits
-	// are stored as separate objects, encrypted with the same secret.
+	// are stored as separate objects. One secret decrypts both the list and those objects.
 	Sealed []byte `json:"sealed"`
 }
 
@@ -33,8 +32,8 @@ type restoreTail struct {
 // high because the list keeps growing while archiving is stalled.
 const maxRestoreTail = 256 << 20
 
-// deriveRestoreKey derives a second encryption key from the cluster's secret voterKey. A restore uses the
-// second key to decrypt the most recent commits. That key does not reveal voterKey.
+// deriveRestoreKey returns the key with which a restore decrypts commits that are uploaded but not yet
+// archived. The result is derived from voterKey, a secret of the cluster, and does not reveal that secret.
 func deriveRestoreKey(voterKey []byte) []byte {
 	key, err := hkdf.Key(sha256.New, voterKey, nil, "lsnode: who restores the archive", archivevoter.KeySize)
 	if err != nil {
@@ -53,8 +52,8 @@ func (m *Builder) unarchived(db string, t archivevoter.Tail) archivevoter.Tail {
 	return t
 }
 
-// encodeRestoreTail encodes a database's recent commits as a JSON [restoreTail], the format that a restore
-// reads. It omits commits that are already archived, and returns nil if none remain.
+// encodeRestoreTail returns t's unarchived commits as an encrypted list in JSON, or nil if all of them are
+// archived. A restore reads this list to recover the commits that the archive lacks.
 func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevoter.Tail) ([]byte, error) {
 	t = m.unarchived(db, t)
 	if len(t.Parts) == 0 {
@@ -79,11 +78,11 @@ func (m *Builder) encodeRestoreTail(ctx context.Context, db string, t archivevot
 	return json.Marshal(o)
 }
 
-// publishRestoreKey uploads restoreKey to the archive, where a restore can find it after all hosts are lost. It
-// returns the object's name.
+// publishRestoreKey uploads restoreKey to the archive and returns the object's name. After all hosts are lost,
+// a restore needs restoreKey to decrypt the latest commits.
 //
-// Each new primary uploads restoreKey once. An earlier upload is not reused, because the keys that encrypt the
-// archive may have changed.
+// Each new primary uploads it once more, because the archive's own encryption keys may have changed since the
+// last upload.
 func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (string, error) {
 	m.publishMu.Lock()
 	defer m.publishMu.Unlock()
@@ -97,8 +96,8 @@ func (m *Builder) publishRestoreKey(ctx context.Context, restoreKey []byte) (str
 	return m.restoreKeyObject, nil
 }
 
-// Referenced returns the names of the stored objects that are needed to read the given commits. This includes
-// objects that hold a decryption key.
+// Referenced returns the names of the objects in the object store that the held parameter refers to. These
+// objects contain chunks of the transaction log, or a key for decrypting them.
 func Referenced(held archivevoter.Held) map[string]bool {
 	named := map[string]bool{}
 	for _, t := range held {

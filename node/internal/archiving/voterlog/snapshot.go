@@ -10,11 +10,12 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// An [archivevoter.Tail] lists a database's recent commits, which normally continue from an archived position.
-// If its Archived field is zero, the list starts with a complete copy of the database instead.
+// An [archivevoter.Tail] lists the recent commits that a primary has uploaded to an object store. Normally they
+// continue from the archived database. If the Archived field is zero, the list starts with its own snapshot of
+// the database instead.
 
-// ErrTooLarge reports that a database is too large for the object store that acts as third voter. That voter
-// needs a complete copy when the archive is too far behind.
+// ErrTooLarge reports that a database snapshot exceeds the upload limit, maxSnapshotParts. The primary of a
+// two-host cluster uploads a snapshot when its transaction log no longer has all unarchived commits.
 var ErrTooLarge = errors.New("the database is not archived and is too large for the archive voter; " +
 	"bring the other host back or wait for the archive to catch up")
 
@@ -23,8 +24,8 @@ const (
 	// snapshotPartSize is the approximate size, before compression, of the pieces in which a database snapshot
 	// is uploaded.
 	snapshotPartSize = 8 << 20
-	// maxSnapshotParts limits the number of pieces in which a database snapshot is uploaded. Pieces that hold
-	// other databases' data count toward the same limit.
+	// maxSnapshotParts limits the total number of stored chunks across all databases. A snapshot upload fails
+	// with [ErrTooLarge] if its chunks would bring the total to this limit.
 	maxSnapshotParts = 500
 	// snapshotConcurrency limits how many databases are uploaded concurrently, and also the concurrent uploads
 	// per database. The limits bound memory use.

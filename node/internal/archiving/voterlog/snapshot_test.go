@@ -63,8 +63,9 @@ func (l *lonePrimary) archivedAt(s *Source, at walstream.TXID) {
 	}
 }
 
-// Source.snapshot must build the newest database state by applying recent commits to the archived state. The
-// two may overlap, even across an epoch change, but a gap between them is an error.
+// Source.snapshot must build the newest database state from the archive plus a list of recent commits. The list
+// may repeat commits that are already archived, even across an epoch change. A gap between the archive and the
+// list is an error.
 func TestCopiesToEnd(t *testing.T) {
 	l := newLonePrimary(t, nil)
 	l.commit(5)
@@ -87,8 +88,9 @@ func TestCopiesToEnd(t *testing.T) {
 	}
 }
 
-// If the archive ends before the primary's log starts, the primary must upload a complete copy of the database
-// with its recent commits. Both a new primary and a restore must be able to read that upload.
+// If some commits are in neither the archive nor the primary's transaction log, the primary must upload a full
+// snapshot to the object store. Both a new primary and a restore must be able to read the snapshot and the
+// commits after it.
 func TestHoldsFullDatabase(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	l.commit(12)
@@ -114,7 +116,8 @@ func TestHoldsFullDatabase(t *testing.T) {
 	l.checkRestore(16, restore.Target{})
 }
 
-// A database that was never archived can be restored using only the commits that the archive voter holds.
+// A restore must work even if the regular archive has no files for the database. It then uses only the snapshot
+// and commits that the primary uploaded to reach a quorum.
 func TestRestoresUnarchived(t *testing.T) {
 	l := newLonePrimaryFrom(t, nil, 10)
 	if err := l.plain.Delete(t.Context(), slices.DeleteFunc(l.plain.Keys(), func(key string) bool { return !strings.HasPrefix(key, "app/") })...); err != nil {

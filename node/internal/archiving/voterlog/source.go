@@ -30,8 +30,8 @@ type Source struct {
 	Get func(ctx context.Context, key string) (io.ReadCloser, store.Object, error)
 	// Archived returns the newest archived state of the database.
 	Archived func(ctx context.Context) (*TempDatabase, error)
-	// Dir is the directory for a temporary database file. It is used only when the stored commits start with a
-	// complete copy of the database.
+	// Dir is the directory for a temporary database file. It is used only if the Tail field starts with a full
+	// snapshot of the database.
 	Dir string
 }
 
@@ -77,10 +77,10 @@ type TempDatabase struct {
 	Table *pagesum.Table
 }
 
-// snapshot builds the newest state of the database, by applying recent commits on top of the archived state.
+// snapshot builds the newest state of the database by applying the commits in s.Tail to the archived state.
 //
-// The archived state alone is not enough. A node replaces its database with the snapshot, so it could lose
-// commits that it has already acknowledged.
+// The requesting node replaces its database with the result. With the archived state alone, that node could
+// lose commits that it has already acknowledged.
 func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	c, err := s.base(ctx)
 	if err != nil {
@@ -122,8 +122,8 @@ func (s *Source) snapshot(ctx context.Context) (_ *pull.Snapshot, err error) {
 	return pull.SnapshotIn(c.File, c.Header, c.Table), nil
 }
 
-// base returns the database on top of which recent commits are replayed. That is the archived database, or an
-// empty one if the commits begin with a complete copy.
+// base returns the database to which the transactions in s.Tail are applied. Normally that is the archived
+// database. If the first transaction is a full snapshot, base returns an empty database.
 func (s *Source) base(ctx context.Context) (*TempDatabase, error) {
 	if s.Tail.Archived.IsZero() {
 		return newTempDatabase(s.Dir)

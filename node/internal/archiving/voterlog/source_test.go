@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A client with a buffered reader may set a deadline after the server has sent everything and closed its
-// end. That must not fail, or the buffered data would be lost.
+// SetReadDeadline must succeed after the other end of the pipe is closed. A client may still have unread data
+// in its buffer, and an error would make it stop before reading that data.
 func TestPipeTakesDeadlines(t *testing.T) {
 	own, other := newPipe()
 	if err := other.Close(); err != nil {

@@ -86,8 +86,8 @@ func (b *fixture) commit(pages int) {
 	}
 }
 
-// hold does what a primary does to get its commits acknowledged by the object store that acts as third voter.
-// It saves the resulting list of commits in b.held.
+// hold simulates a primary that saves its new commits to an object store to reach a quorum. It updates b.held,
+// the list of saved commits.
 func (b *fixture) hold() {
 	b.t.Helper()
 	if err := b.builder.Prepare(b.t.Context(), b.t.Context(), "app", b.held["app"]); err != nil {
@@ -172,8 +172,8 @@ func TestHoldsLog(t *testing.T) {
 	}
 }
 
-// A new primary must keep the list of commits that its predecessor wrote to the object store. Later, when the
-// list grows too long, entries that are already archived must be dropped.
+// A primary lists the commits that it has uploaded to reach a quorum. The next primary must keep that list.
+// When the list grows too long, it must drop commits that have since been archived.
 func TestTailNeverShrinks(t *testing.T) {
 	b := newFixture(t)
 	for range 3 {
@@ -197,8 +197,8 @@ func TestTailNeverShrinks(t *testing.T) {
 	b.checkRecords(b.archived)
 }
 
-// If the database cannot be read or an upload fails, Builder.Prepare must return the error. None of the
-// database's commits may then count as stored.
+// If the database cannot be read or an upload fails, Builder.Prepare must return the error. Builder.Held must
+// not then report any commits as saved in the object store.
 func TestCannotHold(t *testing.T) {
 	b := newFixture(t)
 	b.commit(1)

@@ -81,14 +81,14 @@ func (c *cursor) close() {
 // sameContent reports whether a database has the same content at p and q. It ignores the epoch.
 func sameContent(p, q walstream.Position) bool { return p.TXID == q.TXID && p.Checksum == q.Checksum }
 
-// find locates where in the change log a client resumes, given the ID of the last event that it received. For
+// find returns the place in the change log where a client resumes, given the ID of the client's last event. For
 // an event inside a transaction, that is the transaction's start.
 //
-// It returns [errBehind] if the change log does not reach back that far. It returns [errUnknownPosition] if it
-// cannot tell which changes the client has, as when a failover lost the client's last commit.
+// The error is [errBehind] if the change log does not reach back that far. It is [errUnknownPosition] if find
+// cannot determine which changes the client has, for example after a failover.
 //
-// The callback reports whether a commit is in the transaction log. It is needed because the change log can omit
-// commits that changed no rows.
+// The change log can omit commits that changed no rows. To recognize such a commit, find calls logged, which
+// reports whether the node's transaction log contains it.
 func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, error) {
 	pos, within := from.at, from.event > 0
 	c := cursor{store: l, no: l.segmentFor(pos, within)}
@@ -96,7 +96,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 		return c, errBehind
 	}
 	defer c.close()
-	// Whether the last change log entry read ends at the client's last commit, judging by TXID and checksum.
+	// True if the change log has been read exactly up to the client's last commit. Only the TXID and checksum
+	// are compared, not the epoch.
 	matched := false
 	for {
 		here := cursor{store: l, no: c.no, off: c.off}
@@ -118,20 +119,21 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 			return c, errCorrupt
 		}
 		switch {
-		// The client stopped partway through this transaction, so resume at its start. This does not work for
-		// an entry that combines several transactions, because its events are numbered differently.
+		// The client stopped partway through this transaction, so resume at its start. Exclude a merged
+		// transaction, which combines several commits: its event numbers would not match the client's.
 		case within && kind == entryHead && h.Post == pos && !h.Merged:
 			return here, nil
 		case h.Post.Compare(pos) <= 0:
 			matched = sameContent(h.Post, pos)
 		case within:
 			return c, errUnknownPosition
-		// This entry marks a gap in the change log. Resume here: reading the entry makes the client start over
-		// with all rows.
+		// The change log was reset at this entry, so some changes may be missing. Return this entry's location
+		// anyway. When the reader processes the entry, it sends the client all rows again.
 		case kind == entryReset:
 			return here, nil
-		// The client stopped inside an entry that combined several transactions, but this node recorded them
-		// separately. There is no way to tell which changes the client already has.
+		// The client was reading from a node that had merged several transactions into one, and stopped partway
+		// through. This node recorded those transactions separately, so it cannot determine which changes the
+		// client already has.
 		case from.mergedEvent > 0 && !h.Merged:
 			return c, errUnknownPosition
 		case matched || h.follows(kind, pos, logged):
@@ -144,8 +146,8 @@ func (l *store) find(from id, logged func(walstream.Position) bool) (cursor, err
 
 // segmentFor returns the number of the last segment file that starts at or before pos, or 0 if there is none.
 //
-// If the second argument is true, the segment must start strictly before pos. Use that to read the transaction
-// that ends at pos.
+// Pass within=true to find the segment that contains the transaction ending at pos. A segment that starts
+// exactly at pos has only later transactions, so it is then excluded.
 func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,11 +159,11 @@ func (l *store) segmentFor(pos walstream.Position, within bool) (no uint64) {
 	return no
 }
 
-// follows reports whether a client that stopped at pos can continue with the change log entry h without missing
-// any row changes. h must be the first entry that ends after pos.
+// follows reports whether a client that stopped at pos can continue with h without missing any row changes. h
+// must be the first change log entry that ends after pos.
 //
-// Commits that change no rows may have no entry, so there can be commits between pos and the start of h. In
-// that case pos must be in this node's transaction log, which proves that no failover lost it.
+// h may start later than pos, because commits that change no rows can lack an entry. follows then requires
+// logged(pos), which proves that no failover lost the client's last commit.
 func (h *head) follows(kind byte, pos walstream.Position, logged func(walstream.Position) bool) bool {
 	start := h.Pre
 	if kind == entryMark {

@@ -29,11 +29,14 @@
 //
 // # Snapshots
 //
-// A reader that needs all rows reads them from the private copy in chunks, between transactions, interleaved
-// with the changes. Event IDs carry the snapshot's progress, so an interrupted snapshot can resume on any node.
-// A transaction can give an unread row a lower rowid that the snapshot has already passed. The snapshot then
-// rewinds, so that it does not miss the row.
+// A snapshot sends all existing rows to a reader. The rows come from the private copy in chunks, between
+// transactions, interleaved with the changes. Event IDs carry the snapshot's progress, so an interrupted
+// snapshot can resume on any node.
 //
-// A backfill is a snapshot of some tables only, without a [Begin] event. A reader gets one on request (see
-// [WithBackfill]) and when a table is renamed into its [Filter].
+// A snapshot reads a table in rowid order. Suppose it has reached rowid 50, and a transaction moves row 60 to
+// rowid 10. The snapshot then rewinds, so that it does not miss the row.
+//
+// A backfill is a snapshot of some tables only, without a [Begin] event. A reader can request one with
+// [WithBackfill]. A reader also gets one if a table is renamed and only the new name matches the reader's
+// [Filter].
 package changelog

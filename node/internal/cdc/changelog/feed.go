@@ -42,14 +42,15 @@ type Database interface {
 	// CanPause reports whether recording row changes may pause at the given position while no client is reading
 	// them.
 	//
-	// It may return true only while later transactions are being replicated to another node, in case this node
-	// fails. This node's transaction log must retain those transactions until recording resumes.
+	// If this node fails during the pause, another node must record the changes. So return true only while
+	// transactions are being replicated to another node. This node's transaction log must also retain them
+	// until recording resumes.
 	CanPause(at walstream.Position) bool
 	// Snapshot opens a snapshot of the current database.
 	Snapshot(ctx context.Context) (*pull.Snapshot, error)
 	// Clone makes the given file a copy-on-write clone of the database file, if the file system supports that.
-	// This only saves disk space. The clone need not be consistent, because the caller then overwrites every
-	// page that differs from a snapshot.
+	// The feed uses a clone to save disk space for its own copy of the database. The clone may be inconsistent,
+	// because the feed corrects its pages afterward.
 	Clone(to *os.File) error
 }
 
@@ -84,8 +85,8 @@ type Feed struct {
 	// at is the position of the last transaction applied to the feed's private copy of the database. Guarded by
 	// mu.
 	at walstream.Position
-	// Timestamp for the rows that a reader gets when it asks for all existing rows. It is normally the time of
-	// the last processed commit. Guarded by mu.
+	// Normally the time of the last processed commit. When a reader requests all existing rows, each row's
+	// event carries this timestamp. Guarded by mu.
 	time  time.Time
 	store *store // the change log on disk; set once, before ready is closed
 
@@ -180,9 +181,9 @@ func (f *Feed) run(ctx context.Context) (err error) {
 			return err
 		}
 		if f.at.Compare(committed) == 0 {
-			// The change log has caught up with the commits that are durable on a quorum. Newer commits cannot
-			// be processed until they reach a quorum, so wait only for that. Waking up for every local commit
-			// would slow the application's writes.
+			// Everything that is durable on a quorum has been processed. Stop watching the local transaction
+			// log, because a new commit cannot be processed until it reaches a quorum too. Waking up for every
+			// local commit would slow the application's writes.
 			grown = nil
 		}
 		f.publishState(nil)
@@ -304,8 +305,8 @@ func (f *Feed) readCheckpoint() (at walstream.Position, size int, pages uint32, 
 	return n.At, n.PageSize, n.Pages, nil
 }
 
-// replay applies transactions from the transaction log to c, the feed's private copy of the database, without
-// generating events. It starts after the first given position and ends at the second.
+// replay brings c, a copy of the database, up to date without generating change events. It applies the logged
+// transactions in the position range (from, to].
 func (f *Feed) replay(c *privateCopy, from, to walstream.Position) error {
 	if to.Compare(from) < 0 {
 		return fmt.Errorf("the private copy is at %v, but the change log is at %v", from, to)

@@ -79,8 +79,8 @@ func TestFollow(t *testing.T) {
 					t.Errorf("%s had to begin %d times: %s", name, len(c.Begins), c.Begins)
 				}
 			}
-			// The second consumer starts with a copy of all rows. Every event that it gets after that copy must
-			// match what the first consumer got.
+			// The second consumer first receives the database's existing rows, up to a Complete event. From
+			// then on, its events must match the first consumer's.
 			from := slices.IndexFunc(wanderer.Stream, func(s string) bool { return strings.Contains(s, " "+Complete+" ") }) + 1
 			first := slices.Index(reader.Stream, wanderer.Stream[from])
 			if first < 0 || !slices.Equal(reader.Stream[first:], wanderer.Stream[from:]) {
@@ -91,10 +91,10 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// crash copies f's files to a new directory and returns its path. The copy looks as it would after a crash in
-// the middle of recording a transaction.
+// crash copies the files of the Feed f to a new directory and returns its path. The copy looks as it would
+// after a crash in the middle of recording a transaction.
 //
-// crash first waits until f has saved its position, because recovery is impossible without that.
+// crash first waits for the Feed's checkpoint file to exist, because recovery needs that file.
 func crash(t *testing.T, r *rand.Rand, f *Feed) string {
 	t.Helper()
 	dbtest.Within(t, f.ready, "a list of changes")
@@ -155,9 +155,9 @@ func (c truncatedLog) Since(db string, after walstream.Position) iter.Seq2[*wals
 	return c.Log.Since(db, after)
 }
 
-// TestLogTooShort checks that change data capture survives a gap in a node's transaction log. A consumer whose
-// last event is before the gap continues normally. A consumer whose last event is inside the gap must start
-// over with all rows.
+// TestLogTooShort checks change data capture when commits are missing from a node's transaction log. The node
+// records their net effect as one transaction. A consumer that has none of those commits continues normally. A
+// consumer that has only some must start over with all rows.
 func TestLogTooShort(t *testing.T) {
 	w := newFixture(t)
 	w.Commit(cdctest.Tables, false)
@@ -174,8 +174,9 @@ func TestLogTooShort(t *testing.T) {
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
 	}
-	// This consumer reads 30 commits from the second node. The first node later combines them with 30 more into
-	// one transaction, so the consumer cannot resume on the first node.
+	// This consumer reads 30 commits from the second node. The first node's transaction log will lack these
+	// commits and the next 30, so that node records only their combined effect. The consumer therefore cannot
+	// resume there.
 	there.followUntil(other, w.At())
 	for range 30 {
 		w.Commit(cdctest.RandomSQL(r, false), false)
@@ -209,8 +210,9 @@ func (l *laggingDB) Snapshot(ctx context.Context) (*pull.Snapshot, error) {
 	return l.fixture.Snapshot(ctx)
 }
 
-// TestBeginsOnce checks that a transaction too large for the change log makes clients start over only once.
-// This must hold even on a lagging follower, whose database snapshots do not include that transaction at first.
+// If a transaction is too large for the change log, clients get all rows again from a database snapshot.
+// TestBeginsOnce checks that this happens only once, even if a lagging follower's first snapshots predate the
+// transaction.
 func TestBeginsOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

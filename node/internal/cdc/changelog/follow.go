@@ -30,11 +30,13 @@ const heartbeat = 10 * time.Second
 // Follow streams change events to the send callback. If tables is not empty, only those tables are reported.
 //
 // The since argument says where to start:
-//   - an event ID or a commit's bookmark: the events after it
-//   - [Start]: all existing rows, then new events
-//   - "": new events only
+//   - an event ID: after that event
+//   - a bookmark, which identifies a commit: after that commit
+//   - [Start], to get all existing rows first
+//   - "", to get only new events
 //
-// If the events after that point are unavailable, Follow sends a [Begin] event and then all existing rows.
+// If the requested events are unavailable, Follow behaves as for Start. In both cases, a [Begin] event precedes
+// the existing rows.
 //
 // Follow runs until ctx is canceled or an error occurs, including an error from the callback.
 func (f *Feed) Follow(ctx context.Context, since string, tables []string, send func(Event) error) error {
@@ -169,8 +171,8 @@ func (r *reader) startSnapshot(reason string) error {
 	r.at = r.feed.store.end()
 	r.id = id{at: r.feed.store.position(), scan: &scanPos{}}
 	r.skip, r.sent, r.event = 0, 0, 0
-	// The client is about to get all rows, and they may predate commits made before it connected. It now needs
-	// those commits, so stop skipping them.
+	// A client that asked only for new events skips the commits made before it connected. Cancel that skipping.
+	// The rows about to be sent come from a copy of the database that may not include those commits yet.
 	r.after = walstream.Position{}
 	data, err := json.Marshal(map[string]string{"reason": reason})
 	if err != nil {
@@ -274,8 +276,9 @@ func (r *reader) sendPart(data []byte) error {
 	for line := range bytes.Lines(data) {
 		r.event++
 		if r.event <= r.skip {
-			// The client was already past this event when it reconnected. Count the event as sent, because the
-			// end-of-transaction event is sent only if the count is above zero.
+			// The client got past this event before it reconnected. Count the event anyway. If r.sent stayed
+			// zero, the transaction would look empty, and the client would never get its end-of-transaction
+			// event.
 			r.sent++
 			continue
 		}
@@ -287,8 +290,8 @@ func (r *reader) sendPart(data []byte) error {
 		decoded = names
 		event, err := r.route(string(kind), table[0], table[1], event)
 		if errors.Is(err, errRestart) {
-			// The client must start over with all rows. Drop this event, because a client that reconnected with
-			// its ID could resume instead of starting over.
+			// The client must start over with all rows. Do not send this event first. If the client then
+			// disconnected, it could resume from this event's ID and miss the restart.
 			return r.startSnapshot(fmt.Sprintf("%s was altered while rows were being read", table[0]))
 		} else if err != nil {
 			return err

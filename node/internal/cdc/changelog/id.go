@@ -23,12 +23,15 @@ import (
 //	             table "orde" has been read up to rowid 42
 //	lsb1-…-0-746167-k0161
 //	             the WITHOUT ROWID table "tag" has been read up to a key
-//	lsb1-…-0-61--b_62_63
-//	             table "a" (61) is being resent; the "b" flag starts
-//	             the list of tables to resend next, named 62 and 63 in hex
+//
+// A backfill resends only some tables. It adds the suffix "-b" and the names of the tables that are still
+// waiting:
+//
+//	lsb1-…-0-78--b_79_7a
+//	             table "x" (78) is starting; "y" (79) and "z" (7a) are waiting
 //
 // If transactions are missing from a node's transaction log, the node records their net effect as one merged
-// transaction. Its events use the bookmark of the commit before it:
+// transaction. The bookmark then identifies the last commit before the gap:
 //
 //	lsb1-…-0.17  the 17th event of the merged transaction
 //
@@ -37,8 +40,8 @@ import (
 type id struct {
 	at    walstream.Position
 	event int // event number within the transaction, or 0
-	// mergedEvent is the event's number within an entry that combines several transactions, or 0 for other
-	// entries. If it is set, the ID's position is the commit before those transactions.
+	// mergedEvent is the event number within a merged transaction, which records the net effect of several
+	// commits. It is 0 otherwise. If it is nonzero, id.at is the position before those commits.
 	mergedEvent int
 	// scan records how far the client is in receiving the existing rows of tables. It is nil if the client is
 	// receiving only changes.

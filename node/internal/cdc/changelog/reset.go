@@ -23,8 +23,8 @@ const chunkBytes = 1 << 20
 // reset makes the change log start over from a new snapshot of the database. Clients get a Begin event with the
 // given reason, and then all rows.
 //
-// To skip a transaction that cannot be processed, pass the position just before it. reset then waits for a
-// snapshot that includes the transaction. On a lagging follower, the first snapshot may be too old.
+// If the position argument is nonzero, reset waits for a snapshot newer than that position. Callers use this to
+// get past a transaction that cannot be processed, even if a follower's database file does not contain it yet.
 func (f *Feed) reset(ctx context.Context, l *store, after walstream.Position, reason string) error {
 	s, err := f.snapshot(ctx, after)
 	if err != nil {
@@ -120,8 +120,8 @@ func (f *Feed) checkFreeSpace(bytes int64) error {
 	return nil
 }
 
-// compare calls the callback for each page of the snapshot s that differs from the same page in the file of c,
-// the feed's private copy of the database. It skips SQLite's lock-byte page.
+// compare reads two versions of a database: the snapshot s and the file c.file. It calls the callback for each
+// page of the snapshot that is different in the file. It skips SQLite's lock-byte page.
 func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func(no uint32, was, now []byte) error) error {
 	size := int(s.PageSize)
 	now, was := make([]byte, max(chunkBytes, size)), make([]byte, max(chunkBytes, size))
@@ -152,9 +152,9 @@ func compare(ctx context.Context, c *privateCopy, s *pull.Snapshot, differs func
 	return nil
 }
 
-// catchUpByDiff bridges a gap in the transaction log. A [Feed] has a private copy of the database, which is
-// still in the state before the gap. catchUpByDiff compares that copy with the current database and records the
-// difference in the change log as one transaction.
+// catchUpByDiff updates the change log when the transactions that it needs are no longer available. It compares
+// the current database with f.copy, which holds the database as of the last processed transaction. It records
+// the difference as one transaction.
 func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	// Write buffered pages to disk first, because the comparison below reads pages directly from the file.
 	if err := f.flush(false); err != nil {
@@ -197,7 +197,7 @@ func (f *Feed) catchUpByDiff(ctx context.Context) error {
 	if err := f.ingestTxn(txn, true); err != nil {
 		return f.reset(ctx, f.store, walstream.Position{}, err.Error())
 	}
-	// Sync to disk now. Crash recovery could not redo these changes, because they came from comparing pages and
-	// not from the transaction log.
+	// The transaction just recorded was computed by comparing two versions of the database. It is not in the
+	// transaction log, so crash recovery could not replay it. Sync it to disk now.
 	return f.flush(true)
 }

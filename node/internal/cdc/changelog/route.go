@@ -23,16 +23,17 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	case !r.filter.Wants(table):
 		return nil, nil
 	case p.pending(table):
-		// This table's rows have yet to be sent and will include this change, so skip the event.
+		// The client will later get all rows of this table, with this change already applied, so skip the
+		// event.
 		//
-		// A DROP TABLE is the exception when tables are being resent. The client may hold rows from before, and
-		// must delete them.
+		// A DROP TABLE during a backfill is the exception. A backfill resends tables that the client may
+		// already have, so the client must be told to delete its copy.
 		if p.backfill && kind == Schema && debezium.IsDrop(event) {
 			return event, nil
 		}
 		return nil, nil
-	// The table's rowids were reassigned while its rows were being sent to a client. The client cannot renumber
-	// an incomplete table, so send the table again.
+	// A Renumbered event tells the client that a table's rows have new rowids. This client has received only
+	// part of the table, so it cannot apply the event. Send the whole table again instead.
 	case kind == Renumbered && p.reading(table):
 		return nil, r.backfill(table)
 	// The client is partway through receiving this table's existing rows, and a schema change may have
@@ -43,12 +44,13 @@ func (r *reader) route(kind, table, was string, event []byte) ([]byte, error) {
 	return event, nil
 }
 
-// routeRename returns the event to send to a client when a table is renamed, or nil to send nothing.
+// routeRename returns the event to send to a client when a table is renamed, or nil to send nothing. It returns
+// errRestart if the client must start over with all tables.
 //
-// A client that subscribes to both names and has all the rows gets the rename itself. Other clients see the old
-// table dropped and the new one sent in full, as far as they subscribe to each.
-//
-// It returns errRestart if the client must start over with all tables.
+// The client gets the rename event if it subscribes to both names and has finished copying the table.
+// Otherwise:
+//   - If it subscribes to the old name, it gets a drop event for that name.
+//   - If it subscribes to the new name, it gets all rows under that name.
 func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	p, wanted, wants := r.id.scan, r.filter.Wants(was), r.filter.Wants(table)
 	switch {
@@ -67,8 +69,8 @@ func (r *reader) routeRename(table, was string, event []byte) ([]byte, error) {
 	return debezium.DropInstead(event, was)
 }
 
-// backfill schedules all rows of table to be sent again. It returns errRestart if that requires a new full
-// snapshot.
+// backfill schedules all rows of a table to be sent to the client again. If the table cannot be queued, for
+// example because the queue is full, it returns errRestart. The client must then start over with all tables.
 func (r *reader) backfill(table string) error {
 	next, ok := r.id.scan.including(table)
 	if !ok {

@@ -17,8 +17,8 @@ type scanPos struct {
 	table string // Lower-case name of the current table; empty before the first table.
 	begun bool   // some rows of the table have been read
 	rowid int64  // last rowid read
-	// key is the last primary key read from a WITHOUT ROWID table. Older lsnode versions did not record it. If
-	// such a table is marked as started but has no key, it counts as finished.
+	// key is the last primary key sent to the client from a WITHOUT ROWID table. Event IDs from older lsnode
+	// versions have no key. If such an ID has the begun flag, all rows of that table count as sent.
 	key rows.Cursor
 
 	backfill bool
@@ -27,12 +27,13 @@ type scanPos struct {
 	queue []string
 }
 
-// maxQueueBytes keeps event IDs short. When tables are queued for resending to a client, their names are stored
-// in its event IDs. If the names exceed this size, the client receives all its tables instead.
+// maxQueueBytes limits the total length of the table names that are queued for resending to a client. The limit
+// keeps event IDs short, because each ID includes the queue so that the client can resume. Beyond the limit,
+// all tables are resent.
 const maxQueueBytes = 160
 
-// pending reports whether a snapshot has yet to start sending the given table's existing rows to the client.
-// Changes to such a table need not be sent, because those rows will include them. p may be nil.
+// The pending method reports whether the table is still waiting to be copied to the client. The client needs no
+// change events for such a table, because the copy will be up to date. p may be nil.
 func (p *scanPos) pending(table string) bool {
 	if p == nil {
 		return false
@@ -43,8 +44,8 @@ func (p *scanPos) pending(table string) bool {
 	return rows.Fold(table) > p.table
 }
 
-// The reading method reports whether a snapshot is currently sending the given table's rows to the client. p
-// may be nil.
+// This method reports whether the given table is the one that p is currently scanning. It returns false if p is
+// nil.
 func (p *scanPos) reading(table string) bool { return p != nil && rows.Fold(table) == p.table }
 
 // enter returns a copy of p that points to the start of the given table. The name must be in lower case.
@@ -53,8 +54,8 @@ func (p *scanPos) enter(table string) *scanPos {
 	return &scanPos{table: table, backfill: p.backfill, queue: queue}
 }
 
-// The including method returns p extended so that the given table is also copied to the client. It does not
-// modify p, which may be nil.
+// This method adds a table to the set of tables that are being copied to a client. It returns the updated
+// progress and leaves p unchanged. A nil p is an empty set.
 //
 // It returns false if the table cannot be added. The client must then start over with all tables.
 func (p *scanPos) including(table string) (*scanPos, bool) {
@@ -91,7 +92,8 @@ type move struct {
 	To int64 `json:"to"`
 }
 
-// The after method returns where a table scan continues after the transaction h. p may be nil.
+// A table is scanned in batches, and transactions can commit between them. This method returns the scan's
+// position, adjusted for the transaction h. It accepts a nil p.
 //
 // Suppose the scan is at rowid 50, and the transaction moves row 60 to rowid 10. The scan must go back, or it
 // would miss that row. When in doubt it goes back, because reading a row twice is harmless.
@@ -115,13 +117,13 @@ func (p *scanPos) after(h head) *scanPos {
 	return p
 }
 
-// WithBackfill returns an event ID that makes [Feed.Follow] resume after the given event and also resend the
-// given tables.
+// WithBackfill appends table names to an event ID. Given the result, [Feed.Follow] resumes after that event and
+// also resends all rows of those tables.
 //
 // For each table, the client gets a [Schema] event and then the rows, interleaved with ongoing changes. A
 // [Complete] event follows the last table.
 //
-// If the tables cannot be encoded in an ID, WithBackfill returns [Start], which resends all tables.
+// If the names cannot be added to the ID, WithBackfill returns [Start], which resends all tables.
 func WithBackfill(since string, tables ...string) (string, error) {
 	if since == Start {
 		return Start, nil

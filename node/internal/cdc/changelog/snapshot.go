@@ -28,16 +28,16 @@ type snapshotChunk struct {
 	events []snapshotEvent
 }
 
-// snapshotEvent is one row or table definition in a snapshot, which sends a database's existing rows to a
-// client. It also records where the snapshot continues after this event.
+// snapshotEvent is one row or table definition that is sent while a database's content is copied to a client.
+// The scan field records the progress of the copy after this event.
 type snapshotEvent struct {
 	kind string
 	data []byte
 	scan *scanPos
 }
 
-// sendChunk sends the next batch of rows while a database's content is copied to a client. It first sends the
-// change events that are older than the batch.
+// sendChunk sends the next batch of rows while a database's content is copied to a client. To keep events in
+// order, it first sends the changes that were logged before the batch was read.
 //
 // A client can get a change event for a row that it has not received yet. That is harmless if the client
 // upserts, because the row arrives later with the change applied.
@@ -63,8 +63,9 @@ func (r *reader) sendChunk(ctx context.Context) error {
 		return err
 	}
 	if r.id.scan != scan {
-		// One of the transactions just processed, such as a table rename, affects which rows the client needs
-		// next. Discard this batch of rows; the next call reads a new one.
+		// Processing the change log has moved or restarted the table scan, for example because a table was
+		// altered. The rows already read from the old scan position are obsolete. Discard them; the next call
+		// reads from the new position.
 		return nil
 	}
 	for _, e := range next.events {
@@ -87,8 +88,8 @@ func Completed(id string) Event { return Event{ID: id, Type: Complete, Data: []b
 // closed, for example after an error or during a rebuild.
 var errNoCopy = errors.New("the private copy is being created")
 
-// readChunk reads the next batch of existing rows to send to a client. It holds f.mu, so the rows reflect
-// exactly the changes logged so far.
+// readChunk reads the next batch of rows while a database's content is copied to a client. It holds f.mu, which
+// keeps new transactions from being applied. The rows therefore reflect exactly the changes in the change log.
 func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,8 +99,8 @@ func (f *Feed) readChunk(from *scanPos, filter Filter) (*snapshotChunk, error) {
 	out := &snapshotChunk{end: f.store.end(), scan: from}
 	source := &debezium.Source{Database: f.cfg.Name, TXID: uint64(f.at.TXID), Snapshot: true, Time: f.time}
 	tables := slices.DeleteFunc(f.tracker.Tables(), func(t *rows.Table) bool { return t.Internal || !filter.Wants(t.Name) })
-	// Finish reading the current table first. The loop below goes in name order, so it could otherwise start
-	// another table too early.
+	// The scan tracks its progress in only one table at a time. Finish the partly read table before the loop
+	// below starts another.
 	if i := slices.IndexFunc(tables, func(t *rows.Table) bool { return from.reading(t.Name) }); i >= 0 {
 		if err := f.readTable(out, source, tables[i]); err != nil || out.full() {
 			return out, err

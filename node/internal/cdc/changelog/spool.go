@@ -56,8 +56,8 @@ func (s *spool) read(at int64, n int) ([]byte, error) {
 	return b, err
 }
 
-// reset empties s and invalidates the slices returned by read. It keeps the memory buffer for reuse, unless the
-// buffer is over 1 MiB and was already empty.
+// reset empties s and invalidates the slices returned by read. It normally keeps the memory buffer for reuse.
+// To save memory while idle, it frees a buffer over 1 MiB that has not been used since the previous reset.
 func (s *spool) reset() {
 	if s.file != nil {
 		_ = s.file.Close() // the file is unlinked, so closing discards it

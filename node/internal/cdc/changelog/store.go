@@ -27,11 +27,11 @@ import (
 // Recovery truncates an incomplete transaction at the end of the last segment.
 //
 // Some transactions, such as VACUUM, move rows to lower rowids. A client that is copying a table in rowid order
-// could miss those rows, so the moves are listed in an entryHead. They are known only when the transaction
-// ends, which gives two more layouts:
+// could miss those rows, so the moves must be recorded. They are known only after all events are written. An
+// entryHead just before the entryEnd therefore lists them:
 //
-//	entryHead entryPart... entryHead entryEnd   events and moved rows
-//	entryHead entryEnd                          moved rows only
+//	entryHead entryPart... entryHead entryEnd    events and moved rows
+//	entryHead entryEnd                           moved rows only
 const (
 	entryMark = 'P' // Records a position that has no events. Every segment starts with this entry or an entryReset.
 	// entryReset marks a point where some row changes may have gone unrecorded. A client cannot stay in sync
@@ -51,8 +51,8 @@ const (
 type head struct {
 	Version int                `json:"version,omitempty"` // format version, set in the first entry of a segment
 	Pre     walstream.Position `json:"pre"`               // position before the transaction
-	// The database position that the change log reaches with this entry. For a transaction, it is the position
-	// after the commit.
+	// Post is the position after the transaction. In an entryMark or entryReset, which has no transaction, it
+	// is the database position from which the change log continues.
 	Post walstream.Position `json:"post"`
 	// Commit time of the transaction or, in a segment's first entry, the segment's creation time. In Unix
 	// milliseconds.
@@ -63,13 +63,13 @@ type head struct {
 	Merged bool   `json:"merged,omitempty"`
 	Reason string `json:"reason,omitempty"` // why the change log was reset
 
-	// TracksMoves is true if the lsnode version that wrote this record lists decreased rowids in the Moves
-	// field. If it is false, an empty Moves proves nothing.
+	// TracksMoves is false in entries from older lsnode versions, which did not fill in the Moves field. Such a
+	// transaction may have moved rows to lower rowids even though Moves is empty.
 	TracksMoves bool `json:"tracks_moves,omitempty"`
-	// Moves summarizes, per table, the rows that the transaction moved to lower rowids without changing their
-	// values. A scan in rowid order could miss those rows.
+	// Moves summarizes, per table, the unchanged rows that the transaction moved to lower rowids. A client that
+	// is copying a table in rowid order could miss those rows.
 	//
-	// It is set only in a header that is written at the end of the transaction.
+	// A transaction can have two entryHeads. Moves is set only in the one directly before its entryEnd.
 	Moves []move `json:"moves,omitempty"`
 }
 
@@ -307,8 +307,9 @@ func (l *store) rollback() error {
 	return l.file.Truncate(l.size)
 }
 
-// The mark method records that the change log is complete up to the given position. This is needed after
-// transactions that change no rows, because they usually leave no entry.
+// The mark method appends an entry that advances the change log to the given position without any events.
+// Transactions that change no rows usually write no entry, so the change log's position would otherwise lag
+// behind the database's.
 func (l *store) mark(at walstream.Position) error {
 	if at == l.at {
 		return nil

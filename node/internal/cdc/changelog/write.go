@@ -95,10 +95,10 @@ func (w *writer) emit(e rows.Event) error {
 	return err
 }
 
-// The moved method notes a row whose rowid decreased while its values stayed the same. A client that is copying
-// the table in rowid order uses the note to go back for the row.
+// The moved method records in w.moves that an otherwise unchanged row got a lower rowid. A client that is
+// copying the table in rowid order may already be past the new rowid, and would miss the row.
 //
-// It ignores the shadow tables of virtual tables.
+// The method ignores the shadow tables of virtual tables.
 func (w *writer) moved(t *rows.Table, from, to int64) {
 	if t.Internal || to > from {
 		return
@@ -177,8 +177,10 @@ func (w *writer) flush() error {
 	return err
 }
 
-// end commits the transaction to the change log. A transaction without events is left out, unless it moved rows
-// to lower rowids. A client that is copying a table needs that information to avoid missing rows.
+// end commits the transaction to the change log. A transaction without events is normally left out.
+//
+// The exception is one that only moved rows to lower rowids, as VACUUM can. A client that is copying a table in
+// rowid order must then go back for those rows.
 func (w *writer) end() error {
 	if err := w.endTable(); err != nil || !w.begun && w.moves == nil {
 		return err

@@ -85,11 +85,11 @@ func parseRow(event []byte) (e rowEvent, ok bool) {
 	return e, e.before != nil || e.after != nil
 }
 
-// parseImage decodes the "before" or "after" row of a change event. The event's "source" object says how each
-// column is encoded.
+// parseImage decodes the "before" or "after" row of a change event. JSON fields in the source object describe
+// the encoding. For example, "base64" lists the base64-encoded columns.
 //
-// For the "before" row, pass "_before" as the suffix argument. A member such as "base64_before" then takes
-// precedence over "base64".
+// For the "before" row, pass the suffix "_before". parseImage then reads "base64_before" instead of "base64" if
+// it exists, and likewise for the other fields.
 func parseImage(data []byte, source object, suffix string) []column {
 	row := parseObject(data)
 	if row == nil {
@@ -117,8 +117,8 @@ func parseImage(data []byte, source object, suffix string) []column {
 	return columns
 }
 
-// encode returns the event as JSON. It regenerates the event's per-column notes, such as the list of
-// base64-encoded columns, to match the current values.
+// encode returns the event as JSON. The caller may have removed columns or values since parsing it. encode
+// therefore regenerates the fields that describe the columns, such as the list of base64-encoded columns.
 func (e rowEvent) encode() []byte {
 	before, was := encodeImage(e.before)
 	after, now := encodeImage(e.after)

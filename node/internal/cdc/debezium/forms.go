@@ -54,9 +54,10 @@ func namesWhere(all []columnForm, match func(form) bool) []byte {
 	return appendNames(nil, names)
 }
 
-// typesOf returns a JSON object that maps column names to SQLite types. It lists two kinds of column. A number
-// that is written as a JSON string would otherwise pass for text. Text that is written as base64 would
-// otherwise pass for a blob.
+// typesOf returns a JSON object that maps column names to SQLite types. It includes only the columns whose JSON
+// encoding hides their type:
+//   - numbers written as JSON strings, which look like text
+//   - text written as base64, which looks like a blob
 func typesOf(all []columnForm) []byte {
 	var types object
 	for _, c := range all {
