@@ -80,9 +80,11 @@ const quietLimit = 15 * time.Second
 // compare returns an error if the consumer's rows differ from the wanted rows, or if it has received an invalid
 // event.
 //
-// The final result is true if the caller should stop waiting for more events. That is so if the rows match or
-// an event was invalid. It is also so if the consumer has the last commit and its stream has been idle for
-// quietLimit.
+// The boolean result tells the caller to stop waiting for more events. It is true in three cases:
+//
+//   - The rows match.
+//   - An event was invalid.
+//   - The consumer has the last commit, and its stream has been idle for quietLimit.
 func (c *consumer) compare(want tables) (final bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

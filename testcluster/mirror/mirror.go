@@ -46,8 +46,8 @@ type Mirror struct {
 	at         walstream.Position
 	inSnapshot bool                             // set while the stream is sending all existing rows
 	rows       map[string]map[string]oracle.Row // mirrored rows, by table and key
-	// proofs holds the expected checksum of each table, by name. The test application stores these checksums so
-	// that the mirrored rows can be verified.
+	// proofs holds the expected checksum of each table, by table name. The test application writes these
+	// checksums to [oracle.ProofTable], so they arrive in the change stream with the rows that they verify.
 	proofs   map[string]uint32
 	balances map[string]int64 // balance per account
 	sum      int64
@@ -105,8 +105,8 @@ func (m *Mirror) Follow(ctx context.Context, nodes []*testcluster.Node, first in
 		if errors.Is(err, errReached) {
 			return nil
 		}
-		// An event ID that contains "-0." comes from transactions that one node merged, so the next node may
-		// not know it. Start over with a full snapshot instead of resuming from that ID.
+		// A node may merge several transactions into one change log entry, whose event IDs contain "-0.". Other
+		// nodes may not know such an ID, so request a full snapshot instead of resuming from it.
 		if m.Moves++; strings.Contains(m.lastID, "-0.") {
 			m.lastID = ""
 		}
@@ -153,8 +153,8 @@ func (m *Mirror) At() walstream.Position { return m.at }
 // mirror's state.
 func (m *Mirror) Apply(c api.Change) error {
 	m.lastID = c.ID
-	// An event ID that is a plain bookmark marks the end of a transaction and encodes the database position.
-	// Other IDs leave the mirror's position unchanged.
+	// The ID of a transaction's last event is a bookmark, a string that encodes the database position. Other
+	// event IDs have a suffix and do not parse as bookmarks, so they leave m.at unchanged.
 	if at, err := walstream.ParseBookmark(c.ID); err == nil {
 		m.at = at
 	}
@@ -180,8 +180,10 @@ func (m *Mirror) Apply(c api.Change) error {
 	case "transaction":
 		return m.checkInvariants()
 	case "change":
-		// Record the event's checksum for comparison with other nodes. Skip events that may differ between
-		// nodes: those of a snapshot, and those of merged transactions, whose IDs contain "-0.".
+		// Record the event's checksum for comparison with other nodes. Skip two kinds of events that may differ
+		// between nodes:
+		//   - events that deliver the table rows of an initial snapshot
+		//   - events whose ID contains "-0.", which means that the node merged several transactions into one
 		if !m.inSnapshot && !strings.Contains(c.ID, "-0.") {
 			m.Events[c.ID] = crc32.ChecksumIEEE(c.Data)
 		}

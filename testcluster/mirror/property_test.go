@@ -145,9 +145,11 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-// emptyFirstDatabase waits until the webhook sinks are set up, and then drops the tables that the cluster
-// started with. A sink configured without from=start never receives rows that already existed, so it could
-// not match a database that kept those tables.
+// emptyFirstDatabase waits until the webhook sinks are set up, and then drops the first database's initial
+// tables.
+//
+// The test later compares the rows that each sink received with the database. The initial rows would fail that
+// comparison, because only sinks configured with from=start receive them.
 func (w *world) emptyFirstDatabase() {
 	w.await("set up the sinks", func() error {
 		st, err := w.client(w.primary).Status(w.ctx)
@@ -239,8 +241,8 @@ func (w *world) migrate(d *database, t *table, s step) {
 func (w *world) readInto(c *consumer, table string, rows int) {
 	node, bookmark := pick(w.rng, w.clients), w.sync(c.database)
 	w.await("start a snapshot", func() error {
-		// Wait until the node's change log has the latest commit. To do so, request the changes since that
-		// commit. The node delays the first event while its change log catches up.
+		// Wait until the node's change log has the latest commit. To do so, open a change stream at that
+		// commit's bookmark. The node sends nothing on the stream until its change log has caught up.
 		err := node.Changes(w.ctx, c.database, bookmark, nil, func(api.Change) error { return errEnough })
 		if errors.Is(err, errEnough) {
 			err = c.read(w.ctx, node, func(kind string, e event) bool {

@@ -66,9 +66,10 @@ func (s *schema) newColumn(declaration string) column {
 	return column{fmt.Sprint("c", s.columns), declaration}
 }
 
-// create returns a new table and the statements that create and fill it, replacing any table of that name.
-// The statements also delete the oldest third of the rows. That leaves a gap in the rowids, so a later
-// rebuild or VACUUM can renumber them.
+// create returns a new table and the SQL statements that set it up, replacing any table of that name.
+//
+// The statements insert rows and then delete the oldest third. The resulting gap in the rowids lets the test
+// cover a table rebuild or VACUUM that renumbers rows.
 func (s *schema) create(name, key string, rows int) (*table, []string) {
 	statements := s.drop(name)
 	t := &table{name: name, key: key}
@@ -130,9 +131,9 @@ func transaction(statements ...string) []string {
 	return []string{"BEGIN IMMEDIATE; " + strings.Join(statements, "; ") + "; COMMIT"}
 }
 
-// keyValues returns SQL values for the columns id, alt, code and token of row number n. Sorting by id and
-// by alt gives different orders. A few codes are NULL, which SQLite allows in the primary key of a rowid
-// table.
+// keyValues returns SQL values for row number n in the four columns that can form a primary key: id, alt, code
+// and token. The id and alt columns sort in different orders. The code column is sometimes NULL, which SQLite
+// allows in a rowid table's primary key.
 func keyValues(n int) string {
 	scattered := uint32(n) * 2654435761
 	code := fmt.Sprintf("'%08x'", scattered)

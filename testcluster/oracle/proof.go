@@ -35,7 +35,7 @@ func (r Row) Sum() (sum uint32) {
 	for column, value := range r {
 		sum += crc32.ChecksumIEEE(fmt.Append(nil, column, "=", value))
 	}
-	// Hash the total once more. Callers add up the row checksums, and a plain sum would not change if two rows
-	// swapped a value.
+	// Hash the sum of the column checksums. Callers add up the results for all rows of a table. Without this
+	// hash, their total would stay the same if two rows swapped a column value.
 	return crc32.ChecksumIEEE(fmt.Append(nil, sum))
 }

@@ -131,10 +131,10 @@ func TestSameAsSQLite(t *testing.T) {
 func checkScript(c client, e entryPoint, seed uint64) {
 	t := c.t
 	g := generator{rand.New(rand.NewPCG(seed, 0)), fmt.Sprintf("s%x_", seed)}
-	// Enable foreign keys in the reference sqlite3 shell, to match lsnode's default.
+	// Enable foreign keys in the reference sqlite3 shell, because lsnode enables them by default.
 	//
-	// The SQL function lsnode_exec follows its caller's setting instead, so odd seeds test it with foreign keys
-	// off.
+	// The "exec" entry point, the SQL function lsnode_exec, uses the setting of the calling connection. Test it
+	// both ways: turn foreign keys off if the seed is odd.
 	c.setup = "PRAGMA foreign_keys=ON;"
 	if e.name == "exec" && seed%2 == 1 {
 		c.setup = ""
@@ -151,8 +151,8 @@ func checkScript(c client, e entryPoint, seed uint64) {
 		}
 		got := e.run(c, u)
 		if e.name == "terminal" && want.failure == "" && len(got.results) == len(u) {
-			// A terminal session returns its whole screen output as the error text. Every statement succeeded
-			// here, so clear that text.
+			// The terminal test helper cannot separate error messages from other output, so it puts the whole
+			// screen in got.failure. Every statement succeeded here, so clear that field.
 			got.failure = ""
 		}
 		if difference := compare(u, got, want, e.name != "exec"); difference != "" {

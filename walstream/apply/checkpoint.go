@@ -122,9 +122,9 @@ func (r *Replica) checkpoint(ctx context.Context, idle bool) (blocked bool, err 
 	if !r.Fenced() {
 		return false, nil
 	}
-	// Another program may have copied a different database over the replica. Postpone the checkpoint, so that
-	// the node can save that database intact for the operator. Postpone it only until the WAL reaches a size
-	// limit.
+	// Another program may have copied a different database over the replica. A checkpoint would write the
+	// replica's WAL pages into that database, which the node must save intact for the operator. Postpone the
+	// checkpoint, unless the WAL has reached a size limit.
 	if touched, err := r.c.DB.StillTouched(); err != nil || (touched || r.needsFullVerify()) &&
 		r.walFrames() < 8*r.c.CheckpointFrames {
 		return true, err
@@ -164,8 +164,8 @@ func (r *Replica) copyConcurrently(ctx context.Context) (behind uint32, err erro
 	if err := r.copyFrames(ctx, end); err != nil {
 		return 0, err
 	}
-	// A partial checkpoint does not fsync the database file, so sync the file now. The fsync before a WAL
-	// restart, which blocks Apply, then has less to write.
+	// A partial checkpoint does not fsync the database file, so do that now, while Apply can still run. A WAL
+	// restart blocks Apply during its own fsync, and syncing now shortens that pause.
 	if err := r.files.SyncMain(); err != nil {
 		return 0, err
 	}

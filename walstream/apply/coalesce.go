@@ -21,10 +21,10 @@ const DefaultCoalesceMemory = 64 << 20
 
 // Coalesce merges consecutive transactions into one that has the same effect. It returns nil if txns is empty.
 //
-// The memory argument limits the bytes of page content that are buffered; 0 means [DefaultCoalesceMemory].
+// The memory argument limits the buffer for page content, in bytes; 0 means [DefaultCoalesceMemory].
 //
-// If the pages do not fit, reading the result iterates over txns again. The sequence may grow in the meantime,
-// but its existing transactions must not change.
+// If the pages exceed that limit, the result's Pages iterator reads txns a second time. Transactions may be
+// appended to txns in the meantime, but the existing ones must not change.
 func Coalesce(txns iter.Seq2[*walstream.Txn, error], memory int) (*walstream.Txn, error) {
 	if memory <= 0 {
 		memory = DefaultCoalesceMemory

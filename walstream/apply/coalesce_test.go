@@ -130,8 +130,9 @@ func TestCoalesceRefuses(t *testing.T) {
 	}
 }
 
-// TestCoalesceGrowingInput checks that transactions added to the input after Coalesce returns do not affect the
-// result. A low memory limit forces the result to reread the input.
+// Coalesce merges a sequence of transactions into one, and must ignore transactions that are appended after it
+// returns. The test sets a low memory limit, so that the merged pages are not buffered and must be read from
+// the sequence again.
 func TestCoalesceGrowingInput(t *testing.T) {
 	txns := script(words("1a", "2a", "=2"), words("1b", "=2"))
 	n := 1

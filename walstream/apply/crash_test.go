@@ -89,12 +89,12 @@ func (l *crashLog) since(pos walstream.Position) iter.Seq2[*walstream.Txn, error
 	}
 }
 
-// applierRole is a subprocess that acts as a follower, for a test that kills it repeatedly. It first recovers
-// by applying, as one transaction, whatever earlier runs received but may not have applied. It then applies new
-// transactions until it reaches the total given in its last argument.
+// applierRole is a subprocess that acts as a follower, for a test that kills it repeatedly. It works in three
+// steps:
 //
-// If the test has more transactions than that total, the process then waits to be killed. Otherwise it shuts
-// down cleanly.
+//  1. Recover: merge the logged transactions after the saved position into one, and apply it.
+//  2. Log and apply new transactions until the log holds the number given in args[2].
+//  3. Shut down cleanly if that was the test's last transaction. Otherwise wait to be killed.
 func applierRole(args []string) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()

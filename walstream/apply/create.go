@@ -46,8 +46,9 @@ type CreateOptions struct {
 	DefaultMode os.FileMode
 	// Table, if not nil, is reset and then filled with the new replica's page checksums and position.
 	Table *pagesum.Table
-	// StatePath optionally names the replica's state file. Before the replica appears at its path, Create
-	// records the replica's position in the state file, flagged as a clean shutdown.
+	// StatePath optionally names the replica's state file. Create records the replica's position there before
+	// it moves the finished replica into place. The record says that the replica was shut down cleanly, so
+	// opening it needs no crash recovery.
 	StatePath string
 }
 
@@ -77,14 +78,14 @@ func Create(ctx context.Context, path string, h *walstream.Header, pages walstre
 	})
 }
 
-// CreateWith is like [Create], but a callback writes the pages of the new replica. Skipped pages are zero,
-// unless [CreateOptions.From] supplies their content.
+// CreateWith is like [Create], but the fill callback writes the pages of the new replica. Pages that it does
+// not write are zero, unless [CreateOptions.From] supplies their content.
 //
 // The callback must mark the database read-only, by setting the write version in page 1 to
 // [sqlitefile.MarkFenced].
 //
-// The callback returns the replica's position in a header, and its page checksums in a table. CreateWith
-// flushes that table and ignores [CreateOptions.Table].
+// The callback returns a [walstream.Header] whose Post field is the replica's position, and a [pagesum.Table]
+// with the replica's page checksums. CreateWith flushes that table and ignores [CreateOptions.Table].
 func CreateWith(ctx context.Context, path string, o CreateOptions,
 	fill func(w io.WriterAt) (*walstream.Header, *pagesum.Table, error),
 ) (err error) {
@@ -155,12 +156,12 @@ func install(name, path string) error {
 	return replaceEmpty(name, path)
 }
 
-// replaceEmpty moves the finished replica from the file called name over the zero-length file at path. It first
-// takes all of SQLite's locks on the zero-length file, and fails if a client holds any of them.
+// replaceEmpty replaces the empty file at path with a finished replica; the name argument is the replica's
+// current path. It first takes all of SQLite's locks on the empty file, and fails if a client holds any of
+// them.
 //
-// A client may still have the displaced file open, and its writes to that unlinked file would be lost. To
-// prevent such writes, replaceEmpty turns the displaced file into a read-only database. The client finds the
-// replica when it reopens the path.
+// A client may still have the empty file open, and its writes would be lost. To prevent them, replaceEmpty
+// writes a read-only database header into that file. The client finds the replica when it reopens the path.
 func replaceEmpty(name, path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_CLOEXEC|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -177,7 +178,9 @@ func replaceEmpty(name, path string) (err error) {
 	if err != nil {
 		return fmt.Errorf("exchange with an empty file: %w", err)
 	}
-	// Check the file that was actually swapped out, since the path may have changed after we opened it.
+	// The rename above exchanged the replica with the file at path. Another process may have replaced that file
+	// after we opened it. Undo the exchange unless the displaced file is the one that we locked and is still
+	// empty.
 	locked, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("replace empty file: %w", err)

@@ -64,8 +64,8 @@ func TestCreate(t *testing.T) {
 	}
 }
 
-// A newly created replica counts as cleanly shut down, so it needs no full check for damage. Such a check would
-// delay writers on a node that is becoming primary.
+// A newly created replica counts as cleanly shut down, so it needs no full check for damage. If its node were
+// promoted to primary, writers would have to wait for such a check.
 func TestCreatedInThisBoot(t *testing.T) {
 	_, first := newSource(t, 4096, "create table t(k)")
 	c, err := tryOpen(create(t, t.TempDir(), first), nil)

@@ -5,10 +5,12 @@
 // takes the write lock and sets a read-only flag in the database header. The lock ends with the process, but
 // the flag persists. Unfencing makes the database writable again.
 //
+// The calls are made in this order. Run works in the background and keeps the WAL short.
+//
 //	Create ─▶ a new replica, built under a temporary name, fenced
-//	                                            ┌─────────── Run ───────────┐
+//	                                            ┌──────────── Run ────────────┐
 //	Open ─▶ Fence ─▶ Apply, Apply, … ─▶ -wal ─▶ │ checkpoint, restart, record │
-//	          ▲                                 └────────────────────────────┘
+//	          ▲                                 └─────────────────────────────┘
 //	          └── Unfence ─▶ WAL location at which the applications' commits start
 //
 // Invariants:
@@ -33,13 +35,15 @@
 //  1. Sync the caller's transaction log up to the position (Config.SyncLog).
 //  2. Sync the WAL. The database file was synced before the WAL last restarted, so all visible data is now on
 //     disk.
-//  3. Flush the table of page checksums at this position or a later one.
+//  3. Flush the table of page checksums. Apply may have run in the meantime, so the table may be ahead of the
+//     position.
 //  4. Write the position to the state file.
 //
-// After a crash the replica is therefore at the saved position or later (see [Replica.Start]). The caller
-// merges all later transactions in its log into one and applies that (see [Coalesce]). Applying them one by one
-// could show readers an older or mixed state. After a power loss the replica may even be ahead of the log, so
-// the caller also verifies the file's content.
+// After a crash the replica is therefore at the saved position or later (see [Replica.Start]). The caller takes
+// the logged transactions after the saved position, merges them with [Coalesce], and applies the result. The
+// replica may already contain some of them, so applying them one by one could show readers an older or mixed
+// state. After a power loss the replica may even be ahead of the log, so the caller also verifies the file's
+// content.
 //
 // The state file also records that the database was unfenced, and Start reports this. Applications may then
 // have written to the file, so the saved position no longer describes it. The caller must consult its own

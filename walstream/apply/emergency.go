@@ -24,12 +24,12 @@ type EmergencyFence struct {
 	path string
 	db   *sqlitedb.DB // nil if not open
 	w    *sqlitefile.Writer
-	// lockHeld is true while the EmergencyFence is responsible for releasing SQLite's write lock. Fence passes
-	// that responsibility to the WAL writer.
+	// lockHeld is true while this struct holds SQLite's write lock directly and must release it. It becomes
+	// false when the Fence method hands the lock over to the writer w.
 	lockHeld bool
 
-	// former holds the -shm files of databases that have since been replaced. Old connections can keep writing
-	// to such a database until Fence invalidates its -shm file.
+	// former lists the -shm files of old database files, which were replaced at path after we opened them.
+	// Existing connections can keep writing to an old file until the Fence method invalidates its -shm file.
 	former []*os.File
 	// lockout keeps writers out of a database file that Fence could not open, for example because the file is
 	// damaged. It is nil until Fence meets such a file.
@@ -73,7 +73,8 @@ func (e *EmergencyFence) TryHold() (bool, error) {
 	return e.lockHeld, nil
 }
 
-// Hold is like TryHold, but opens the database if necessary and waits for the write lock until ctx is done.
+// Hold blocks the database's writers by acquiring SQLite's write lock. Unlike TryHold, it opens the database if
+// necessary and waits for the lock until ctx is done.
 func (e *EmergencyFence) Hold(ctx context.Context) error {
 	err := e.open(ctx)
 	if err == nil && !e.lockHeld {
@@ -99,9 +100,13 @@ func (e *EmergencyFence) Release() error {
 }
 
 // Fence makes the database read-only for all SQLite clients by durably committing a flag, the fence mark, to
-// page 1. Fence first acquires the write lock if necessary, waiting for an open write transaction until ctx is
-// done. On success the lock is released. The database stays open, which prevents the last client from deleting
-// the WAL on close. Connections to files that were removed or replaced since Open are locked out as well.
+// page 1.
+//
+// Fence needs the write lock, so it waits for an open write transaction until ctx is done. On success it
+// releases the lock. The database stays open, which prevents the last client from deleting the WAL on close.
+//
+// If the database file was removed or replaced since Open, clients may still be connected to the old file.
+// Fence locks them out by making the old wal-index unusable.
 //
 // Fence may be retried after an error. The effect of an error depends on its cause:
 //
@@ -118,7 +123,8 @@ func (e *EmergencyFence) Fence(ctx context.Context) error {
 
 func (e *EmergencyFence) fence(ctx context.Context) error {
 	// The database file was replaced, but existing connections can still write to the old file. Lock them out
-	// now, because reopening releases any write lock that is holding them back.
+	// before e.open switches to the new file, because that call releases any write lock that we hold on the old
+	// file.
 	if e.Stale() {
 		if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 			return err
@@ -154,9 +160,10 @@ func (e *EmergencyFence) fence(ctx context.Context) error {
 	return e.revoke(ctx, err)
 }
 
-// revoke locks clients out of the open database by making its wal-index unusable. It is the fallback when the
-// read-only flag cannot be committed to page 1; the cause argument is the error from that attempt. On success
-// revoke releases the write lock, which the node needs to repair the database.
+// revoke locks clients out of the open database by making its wal-index unusable. It is the fallback when
+// committing the read-only flag to page 1 fails, and its result wraps that failure.
+//
+// After the lockout, revoke releases the write lock, so that lsnode can acquire it to repair the database.
 func (e *EmergencyFence) revoke(ctx context.Context, cause error) error {
 	if err := revokeIndex(ctx, e.db.Shm()); err != nil {
 		return errors.Join(cause, err)
@@ -210,11 +217,12 @@ func sameFile(a, b *os.File) bool {
 }
 
 // lockOut keeps SQLite clients away from a file that failed to open as a database, for example a damaged file.
-// It does nothing if the file is missing, not regular or exclusively locked, or if the open error is not a
-// [*sqlitedb.Refusal].
+// The cause argument is the error from opening it. The result depends on the case:
 //
-// After a successful lockout it still returns the open error, joined with [sqlitefile.ErrRevoked]. A
-// placeholder from [CreatePlaceholder] yields nil, because it is already read-only.
+//   - After a successful lockout, the error wraps both cause and [sqlitefile.ErrRevoked].
+//   - A file from [CreatePlaceholder] is already read-only, so lockOut returns nil.
+//   - If the file is missing, not regular or exclusively locked, lockOut only returns cause. The same applies
+//     to any error other than a [*sqlitedb.Refusal], which reports an unsuitable file.
 func (e *EmergencyFence) lockOut(ctx context.Context, cause error) (err error) {
 	switch sqlitedb.Refused(cause) {
 	case "", sqlitedb.NotFound, sqlitedb.NotRegular, sqlitedb.Exclusive:

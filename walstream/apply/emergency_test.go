@@ -183,8 +183,8 @@ func TestEmergencyFenceHolds(t *testing.T) {
 	}
 }
 
-// If the database file is replaced while an EmergencyFence holds its write lock, Fence makes the new file
-// read-only. The test also checks that Close releases the write lock.
+// The test acquires a database's write lock through an EmergencyFence, and then replaces the database file. The
+// Fence method must make the new file read-only, and Close must release the write lock.
 func TestEmergencyFenceHoldsReplacedFile(t *testing.T) {
 	dir := t.TempDir()
 	path, other := filepath.Join(dir, "a.db"), filepath.Join(dir, "b.db")

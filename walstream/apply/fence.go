@@ -153,8 +153,9 @@ func writeMark(w *sqlitefile.Writer, buf []byte, mark byte) error {
 		return nil
 	}
 	if _, err := sqlitefile.ParseDBHeader(buf); err != nil {
-		// Page 1 is invalid, perhaps because another program is still writing the file. Leave it alone: an
-		// edited copy in the WAL would hide the finished page.
+		// Page 1 is invalid, perhaps because another program is still writing the file. Do not commit our copy
+		// of the page to the WAL. Readers would see that copy instead of the page that the program finally
+		// writes.
 		return err
 	}
 	sqlitefile.SetMark(buf, mark)
@@ -177,14 +178,14 @@ func writePage1(w *sqlitefile.Writer, page1 []byte) error {
 }
 
 // Unfence makes the database writable again and releases the write lock. It returns the WAL location at which
-// new commits will start. Connections that became read-only must be reopened before they can write. If the
-// read-only flag cannot be cleared, the database stays fenced.
+// new commits will start. Connections that saw the database as read-only must be reopened before they can
+// write. If the read-only flag cannot be cleared, the database stays fenced.
 //
-// Unfence does not fsync the WAL. Until an application commits durably, a power loss can undo the change and
-// lose recently replicated transactions.
+// Unfence does not fsync the WAL. Until an application commits durably, a power loss can make the database
+// read-only again and lose recently replicated transactions.
 //
-// Afterwards the replica's position is unknown, even across a restart. Replication cannot resume until
-// [Replica.Settle] or [Replica.Repair] sets a position.
+// Applications can write after Unfence, so the replica's position becomes unknown, even across a restart.
+// Replication cannot resume until [Replica.Settle] or [Replica.Repair] sets a position.
 func (r *Replica) Unfence(ctx context.Context) (walstream.Place, error) {
 	r.record.Lock()
 	defer r.record.Unlock()

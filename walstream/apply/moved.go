@@ -2,10 +2,11 @@ package apply
 
 import "github.com/lsnode/lsnode/walstream"
 
-// Previous returns the last position saved on disk, even if the database file has since been moved or replaced.
-// sameInode reports whether the file's inode number is unchanged since that save.
+// Previous returns the replica's last position from the state file, and reports whether the database file still
+// has the inode number that was saved with it. Moving or replacing the database file does not affect the
+// returned position.
 //
-// If applications may have written to the database since, Previous returns a zero position and false.
+// If the state file says that applications may have written to the database, the results are zero and false.
 func (r *Replica) Previous() (at walstream.Position, sameInode bool) {
 	r.record.Lock()
 	defer r.record.Unlock()

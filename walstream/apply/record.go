@@ -17,15 +17,15 @@ type Record struct {
 	// Mine is true if the saved information belongs to the current database file, and not to an earlier file at
 	// the same path. Otherwise the other fields are zero.
 	Mine bool
-	// Open is true if applications may have written to the database, so that the saved position may be out of
-	// date.
+	// Open is true if applications may have written to the database. In that case the Position field may be out
+	// of date.
 	Open bool
 	// Odd is true if a program was found to have modified the database file without using SQLite.
 	Odd bool
 	// Position is the position recorded for the file. It is zero if the file's content is unknown.
 	Position walstream.Position
-	// Ended is true if the replica was shut down cleanly and saved the file's size and modification time, for
-	// detecting later changes.
+	// Ended is true if the last shutdown was clean and recorded the database file's size and modification time.
+	// Those values reveal later changes to the file.
 	Ended bool
 }
 
@@ -69,10 +69,10 @@ func ignoreAbsent(err error) error {
 	return err
 }
 
-// ExpectWriters records on disk that applications may soon write to the database. Calling it early spares
-// [Replica.Unfence] an fsync.
+// ExpectWriters sets a flag in the replica's state file, which says that applications may have written to the
+// database. [Replica.Unfence] must set that flag too, so calling ExpectWriters in advance saves it an fsync.
 //
-// The note is erased when the replica next saves its position.
+// The flag is cleared when the replica next saves its position.
 func (r *Replica) ExpectWriters() error {
 	r.record.Lock()
 	defer r.record.Unlock()
@@ -84,24 +84,25 @@ func (r *Replica) expectWritersLocked() error {
 	return r.changeRecordLocked(func(s *state) { s.maybeDirty, s.tainted, s.end = true, false, sqlitedb.Written{} })
 }
 
-// Suspect records on disk that applications may have written to the replica. The last saved position stays on
-// disk, but is no longer trusted.
+// Suspect marks the replica, in its state file, as possibly modified by applications. The last saved position
+// stays in that file, but is no longer trusted.
 //
 // Replication cannot resume until [Replica.Settle] or [Replica.Repair] sets a position.
 func (r *Replica) Suspect() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty = true })
 }
 
-// NoteOdd records on disk that the database file has content that no application committed. For example, a
-// program may have written to the file without using SQLite.
+// NoteOdd records on disk that the database file has content that did not come from a SQLite commit, for
+// example after a direct write to the file.
 //
-// The replica's position becomes unknown, so replication cannot resume until [Replica.Settle] or
-// [Replica.Repair] sets a position.
+// The replica's position becomes unknown. Replication cannot resume until the caller sets a new position with
+// [Replica.Settle] or [Replica.Repair].
 func (r *Replica) NoteOdd() error {
 	return r.invalidatePosition(func(s *state) { s.maybeDirty, s.tainted = true, true })
 }
 
-// Forget discards the replica's position, in memory and on disk, and marks the file as a read-only replica.
+// Forget discards the replica's position, in memory and on disk. It also sets the read-only flag in the
+// database file's header, in case the flag is missing.
 //
 // Replication may then overwrite the content, so the caller must first save any data that it wants to keep.
 func (r *Replica) Forget(ctx context.Context) error {
@@ -112,8 +113,8 @@ func (r *Replica) Forget(ctx context.Context) error {
 	return r.invalidatePosition(func(s *state) { *s = state{} })
 }
 
-// invalidatePosition marks the replica's position as unknown. It first updates the replica's on-disk state with
-// the given function.
+// invalidatePosition marks the replica's position as unknown. The change callback edits the record in the state
+// file to match. If that record cannot be saved, the position in memory stays as it was.
 func (r *Replica) invalidatePosition(change func(*state)) error {
 	r.record.Lock()
 	defer r.record.Unlock()

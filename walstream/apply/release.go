@@ -54,10 +54,13 @@ func Release(ctx context.Context, path string) (err error) {
 	return truncateWAL(ctx, db)
 }
 
-// Ordinary reports whether the file at path is a writable database rather than a replica. The second result is
-// true if the file is marked as a former replica that was made writable on purpose.
+// Ordinary inspects the file at path and returns two flags:
 //
-// Pass true for shared if lsnode is embedded in the application that uses the database; see [sqlitedb.Options].
+//   - ordinary: the file is a writable database rather than a replica.
+//   - released: the file is marked as a former replica that was made writable on purpose.
+//
+// The shared argument must be true if lsnode is embedded in the application that uses the database; see
+// [sqlitedb.Options].
 func Ordinary(ctx context.Context, path string, shared bool) (ordinary, released bool) {
 	if st, err := os.Stat(path); err != nil || st.Size() == 0 || IsPlaceholder(path) {
 		return false, false

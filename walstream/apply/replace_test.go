@@ -53,9 +53,9 @@ func TestCreateLikeTheFileBefore(t *testing.T) {
 	}
 }
 
-// TestWrittenOverIsLeftAlone copies another database over a replica. Background checkpoints must not modify
-// that database. Otherwise a node would mistake it for a damaged replica and repair it, instead of saving it in
-// quarantine.
+// TestWrittenOverIsLeftAlone copies another database over a replica. A background checkpoint must not write the
+// replica's pages into that database. The result would look like a damaged replica, and the node would repair
+// it instead of saving the database in quarantine for the operator.
 func TestWrittenOverIsLeftAlone(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		s, first := newSource(t, 4096, "create table t(v)")

@@ -52,23 +52,24 @@ type Config struct {
 	FileMode  os.FileMode
 	FileGroup int
 
-	// CheckpointFrames is about how many frames the WAL may grow between checkpoints. Once the WAL has four
-	// times this many frames, a checkpoint may pause Apply to restart the WAL. The default is 1000.
+	// CheckpointFrames is the approximate number of new WAL frames that triggers a checkpoint. Once the WAL has
+	// four times this many frames, a checkpoint may pause Apply to restart the WAL. The default is 1000.
 	CheckpointFrames uint32
 	// IdleAfter is how long the replica must go without a transaction to count as idle. An idle replica
 	// checkpoints its WAL and saves its position to disk. The default is 3 s.
 	IdleAfter time.Duration
-	// MaxPause limits each wait for readers during a WAL restart, because replication stalls meanwhile. The
-	// default is 5 ms.
+	// MaxPause is the initial timeout when a WAL restart waits for readers. Replication stalls during that
+	// wait. The default is 5 ms.
 	//
-	// If readers keep preventing restarts, the limit grows gradually, up to 40 times MaxPause.
+	// If readers keep preventing restarts, the timeout grows gradually to 40*MaxPause.
 	MaxPause time.Duration
-	// KeepWAL is a size limit in bytes for the -wal file. A WAL restart truncates the file if it is larger, and
-	// may do so from half this size. The default is the size of 8*CheckpointFrames frames.
+	// KeepWAL limits the size in bytes of the -wal file. A WAL restart truncates the file to zero if it exceeds
+	// a threshold. The threshold grows with the WAL's current length, from KeepWAL/2 up to KeepWAL. The default
+	// is the size of 8*CheckpointFrames frames.
 	KeepWAL int64
 
-	// Checkpointed, if set, is called with the result of each checkpoint attempt in Run. The result is nil for
-	// a skipped checkpoint too. The WAL keeps growing while checkpoints fail. The function must not block.
+	// Checkpointed, if set, is called by Run after each checkpoint attempt, and must not block. Its argument is
+	// nil if the checkpoint succeeded or was skipped. The WAL keeps growing while checkpoints fail.
 	Checkpointed func(error)
 
 	Logger *slog.Logger // nil disables logging
@@ -166,8 +167,8 @@ type Replica struct {
 	start Start
 	kick  chan struct{} // wakes Run after an Apply or Fence
 
-	// fenced is true while the Replica's WAL writer holds SQLite's write lock. It is atomic so that Fenced
-	// never blocks.
+	// fenced is true while the Replica keeps applications from writing by holding SQLite's write lock. It is
+	// atomic so that the Fenced method never blocks.
 	fenced atomic.Bool
 
 	apply struct {
@@ -177,11 +178,11 @@ type Replica struct {
 		lock   *sqlitedb.WriteLock // excludes other users of the write lock in this process
 		update *pagesum.Update     // buffer for a transaction's changes to the checksum table; reused
 		page1  []byte              // reused buffer for page 1; nil while idle
-		// marked is true if the database's read-only flag is known to be on disk. That is certain only while
-		// the write lock keeps other writers out.
+		// marked is true if the database's read-only flag is known to be on disk. It is reset when the Replica
+		// releases the write lock, because another process could then clear the flag.
 		marked bool
-		// clean is true while the on-disk state still shows the previous process's clean shutdown. Transactions
-		// are rejected until that flag is cleared.
+		// clean is true while the state file still records the previous process's clean shutdown. Apply rejects
+		// transactions until that record is cleared, because a crash would otherwise go undetected.
 		clean bool
 		doubt Doubt // verification needed before the applied position can be trusted
 	}
@@ -284,9 +285,9 @@ func (r *Replica) Doubt() Doubt {
 	return r.apply.doubt
 }
 
-// Distrust notes that the database file may not match its stored page checksums, for example after a write that
-// bypassed SQLite. Every page must then be verified. The note is saved to the state file when the position is
-// next recorded.
+// Distrust marks the replica as needing verification of every page against its expected checksum. Call it if
+// the database file may have been altered, for example by a write that bypassed SQLite. The mark is saved to
+// disk when the replica next saves its position.
 func (r *Replica) Distrust() {
 	r.apply.Lock()
 	defer r.apply.Unlock()
@@ -369,8 +370,8 @@ func (r *Replica) overwrittenLocked() bool {
 		return false
 	}
 	touched, err := r.c.DB.StillTouched()
-	// The file is not marked read-only as a replica should be. Assume that it was overwritten, unless it has
-	// been verified and is unchanged since.
+	// The file lacks the read-only flag of a replica. Report it as overwritten, unless it is untouched and its
+	// content needs no verification.
 	return err != nil || touched || r.Doubt() != DoubtNothing
 }
 
@@ -409,8 +410,8 @@ func (r *Replica) recordPosition(ctx context.Context, clean bool) (err error) {
 	if err := r.files.SyncWAL(); err != nil {
 		return fmt.Errorf("record position of %s: %w", r.c.DB.Path(), err)
 	}
-	// If another database was copied over the replica, do not mark it read-only. The node would then mistake it
-	// for a replica and overwrite it, instead of quarantining it.
+	// If another database was copied over the replica, do not set its read-only flag. The node recognizes
+	// replicas by that flag, so it would overwrite a flagged database instead of quarantining it.
 	if !overwritten {
 		// Set the read-only flag in the main database file, not only in the WAL. A missing flag then reveals
 		// that someone has overwritten the file.

@@ -162,13 +162,15 @@ func checkFrame(f sqlitefile.FrameHeader, no uint32, h sqlitefile.IndexHeader) e
 type commitScan struct {
 	commits int
 	frames  int // frames so far in the current transaction
-	// marked is true if the most recently scanned image of page 1 has the read-only flag set in its header.
+	// marked is true if the last scanned version of page 1 says that the database is read-only. lsnode sets
+	// that flag through the write version in the SQLite file header.
 	marked bool
 
-	// prevPage1Sum is the checksum of page 1 before the scan, or 0 if it is unknown or already used.
+	// prevPage1Sum is the checksum of page 1 before the first scanned frame, or 0 if unknown. It is compared
+	// with the first frame that holds page 1, and then reset to 0.
 	//
-	// Checksums ignore the database's read-only flag. A commit that only clears the flag is therefore
-	// recognizable by an unchanged checksum.
+	// Checksums ignore lsnode's read-only flag, so equal checksums suggest that the frame only cleared that
+	// flag.
 	prevPage1Sum walstream.Checksum
 }
 
@@ -177,8 +179,8 @@ func (s *commitScan) add(f sqlitefile.FrameHeader, page []byte) {
 	mark := false
 	if f.PageNo == 1 {
 		before := s.marked
-		// Checksums ignore the read-only flag in page 1. If this write leaves the checksum unchanged, assume
-		// that it was lsnode clearing the flag, not an application.
+		// A commit in which lsnode only clears the read-only flag must not count as an application commit.
+		// Checksums ignore that flag, so assume such a commit if the checksum of page 1 is unchanged.
 		if s.prevPage1Sum != 0 {
 			before, s.prevPage1Sum = pagesum.Page(1, page) == s.prevPage1Sum, 0
 		}
@@ -206,8 +208,9 @@ func (b *batch) dedupe() {
 	b.refs = b.refs[:end]
 }
 
-// addGrownPages adds any pages that the database gained without writing them to the WAL, because replicas need
-// their content too. This can happen when the database shrinks and then grows again.
+// addGrownPages adds to b the pages by which the database grew but for which b has no WAL frame. This can
+// happen when the database shrinks and then grows again. Such a page keeps its old content, from an earlier
+// frame or the database file, and replicas need that content too.
 func (r *reader) addGrownPages(b *batch, oldCount uint32) error {
 	have := b.refs
 	lock := sqlitefile.LockBytePage(r.db.PageSize())
@@ -252,8 +255,8 @@ func (r *reader) load(b *batch) error {
 	return nil
 }
 
-// image reads the batch's i-th page into buf. It returns page 1 in its writable form, because that is the form
-// that is checksummed and replicated.
+// image reads the batch's i-th page into buf. If that is page 1, image clears lsnode's read-only flag in buf,
+// because the page is checksummed and replicated without the flag.
 func (b *batch) image(i int, buf []byte) error {
 	e := b.refs[i]
 	if e.frame == 0 {

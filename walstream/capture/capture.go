@@ -45,18 +45,18 @@ type Capture struct {
 	// suspect is true if a program may have written to the database file without SQLite. Every page must then
 	// be verified before more commits are shipped.
 	suspect bool
-	// tainted is set when an application commits a change to a page that was overwritten outside SQLite. Such a
-	// commit may be corrupt, so shipping fails with this error until the next [Capture.Resume] or
+	// tainted holds an error once an application has committed a change to a page that was overwritten outside
+	// SQLite. That commit may be corrupt, so shipping fails with the error until the next [Capture.Resume] or
 	// [Capture.Rebase].
 	tainted *Rewritten
 	ignored []uint32 // pages changed outside SQLite that the caller chose to tolerate
-	// forcedSalt lets capture detect that its last attempt to force a WAL restart had no effect. It is the
-	// WAL's salt at that attempt, and a restart would have changed the salt. It is cleared once the failure has
-	// been noticed.
+	// forcedSalt is the WAL's salt at the last attempt to force a WAL restart. A restart changes the salt, so
+	// finding the same salt later means that the attempt failed. The field is then cleared.
 	forcedSalt  sqlitefile.Salt
 	checkpoints sync.WaitGroup // background checkpoints started by Run
-	// awaited keeps the polling loop from busy-waiting twice for the same checkpoint. It is the wal-index
-	// header at the last such wait. Only that loop uses it.
+	// awaited is the wal-index header from the last time that awaitCopied busy-waited for a checkpoint to
+	// finish. A checkpoint can take minutes, so awaitCopied does not wait again until the header changes. Only
+	// the polling loop uses this field.
 	awaited sqlitefile.IndexHeader
 
 	mu struct {
@@ -132,8 +132,8 @@ func (c *Capture) Stats() Stats {
 	return s
 }
 
-// Close releases the read lock on the WAL. Run must have returned; Close waits for any other call in
-// progress. Afterwards, methods that need the WAL return [ErrNotResumed].
+// Close releases the read lock on the WAL. Run must have returned; Close waits for any other call in progress.
+// Afterwards, methods that need the WAL return [ErrNotResumed] until Resume or Rebase starts the Capture again.
 func (c *Capture) Close() error {
 	c.sem <- struct{}{}
 	defer c.release()
@@ -180,8 +180,8 @@ type pollResult struct {
 	idle bool
 	// captured is true if the poll found new frames or a restarted WAL.
 	captured bool
-	// behind is true if the poll could not finish its work and should be repeated soon. Either a read lock that
-	// it needs was unavailable, or the wal-index was inconsistent.
+	// behind is true if this poll of the WAL left work unfinished, so the next poll should come soon. Either a
+	// read lock was unavailable, or the wal-index was inconsistent.
 	behind bool
 	// restartBlocked is true if the whole WAL is checkpointed, but capture's read lock still keeps SQLite from
 	// restarting the WAL.
@@ -226,15 +226,16 @@ func (c *Capture) tryResealLocked() error {
 	return errors.Join(c.resealLocked(), lock.Release())
 }
 
-// switchReadLockLocked moves to a read lock that lets the WAL restart, if every frame is checkpointed.
-// Otherwise it moves to one that prevents a restart. It returns true if it failed for now and should be retried
-// soon.
+// switchReadLockLocked selects the Capture's read lock on the WAL. If every frame is checkpointed, it takes the
+// lock that allows a WAL restart. Otherwise it takes a lock that prevents one. A true result means that the
+// caller should retry soon.
 //
 // The caller must already have captured all frames up to h.MaxFrame.
 func (c *Capture) switchReadLockLocked(h sqlitefile.IndexHeader) (again bool, err error) {
 	copied := c.db.Index().Backfill()
-	// If the WAL has just restarted, the frame count read above may belong to the new WAL, so keep the current
-	// lock. SQLite changes the salt before it resets that count, so this check must come after the read.
+	// If the WAL has just restarted, the checkpointed frame count above may belong to the new WAL. Do not
+	// switch read locks in that case. A restart changes the salt first and resets the count second, so check
+	// the salt after reading the count.
 	if now, ok := c.db.Index().Header(); !ok || now.Salt != h.Salt {
 		return true, nil
 	}
@@ -315,8 +316,9 @@ func (c *Capture) shipLocked(ctx context.Context, b *batch) error {
 		c.advanceLocked(b.to, c.Position())
 		return nil
 	}
-	// If another file was moved over the database while the old WAL stayed, new commits mix pages of both
-	// databases. Check after reading the commits, so that the check covers all of them.
+	// Check whether another file was moved over the database while the old WAL stayed. Later commits would mix
+	// pages of both databases. The batch has already been read, so if the check passes, none of its commits is
+	// affected.
 	if c.db.Mixed() {
 		return fmt.Errorf("%w: %s is now a different file", ErrReplaced, c.db.Path())
 	}

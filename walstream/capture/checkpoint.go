@@ -17,8 +17,9 @@ const (
 	maxPasses   = 3                      // maximum number of consecutive checkpoints in one background run
 	holdWait    = 250 * time.Millisecond // how long a forced WAL restart waits for the write lock
 	longestHold = 25 * time.Millisecond  // how long to wait for another process's checkpoint while writers are blocked
-	// holdShare limits how much of the time writers are blocked. After a successful forced WAL restart has
-	// blocked them for a duration d, shortenLocked waits at least holdShare*d before it forces another.
+	// holdShare limits the fraction of time that writers are blocked so that the WAL can restart. After a
+	// successful restart has blocked writers for a duration d, shortenLocked waits at least holdShare*d before
+	// it forces another.
 	holdShare       = 10
 	checkpointRetry = 100 * time.Microsecond
 	minForceBackoff = 100 * time.Millisecond // initial delay after a forced WAL restart fails
@@ -62,7 +63,8 @@ func (k *checkpointer) idleFor(d time.Duration) bool {
 
 // due reports whether a checkpoint should start now. None starts until the WAL has at least threshold frames.
 //
-// If little is left to copy, or readers blocked the last checkpoint, the next one is delayed.
+// To avoid wasted work, due requires a pause since the last checkpoint in two cases: few frames remain to be
+// checkpointed, or readers blocked that checkpoint.
 func (k *checkpointer) due(h sqlitefile.IndexHeader, copied, threshold uint32) bool {
 	if !k.TryLock() {
 		return false
@@ -254,10 +256,13 @@ func (c *Capture) truncateWAL(ctx context.Context) error {
 	return errors.Join(err, w.Release())
 }
 
-// restartLocked prepares the WAL so that the next writer restarts it, and reports whether that succeeded. It
-// reads the uncaptured commits into memory, checkpoints the whole WAL, and switches to read lock 0, which
-// permits a restart. It then tries to truncate an oversized -wal file. The caller must block writers, so that
-// the WAL cannot change between these steps.
+// restartLocked tries to let the next writer restart the WAL, and reports whether it succeeded. The caller must
+// block writers, so that the WAL cannot change between these steps:
+//
+//  1. Read the remaining commits from the WAL into memory.
+//  2. Checkpoint the whole WAL.
+//  3. Switch the Capture to SQLite's read lock 0, which permits a restart.
+//  4. Try to truncate an oversized -wal file.
 func (c *Capture) restartLocked(ctx context.Context) (bool, error) {
 	if ok, err := c.readPendingLocked(ctx); !ok || err != nil {
 		return false, err

@@ -32,8 +32,8 @@ type Config struct {
 	// Start is the position at which this node's transaction log ends, or zero if the log has nothing for this
 	// database.
 	Start walstream.Position
-	// Place is the location in the WAL that corresponds to the position Start, or zero if it is unknown.
-	// [Capture.Resume] continues reading from there.
+	// Place identifies the point in the WAL from which [Capture.Resume] continues reading. It corresponds to
+	// the commit in Config.Start, and is zero if unknown.
 	Place walstream.Place
 	// Table holds the checksum of every page as of the position Start. Capture updates it after each shipped
 	// transaction.
@@ -47,8 +47,8 @@ type Config struct {
 	Later func(time.Duration) time.Duration
 	// Logger receives log messages. If it is nil, nothing is logged.
 	Logger *slog.Logger
-	// Interval is the time between two polls of the WAL while commits arrive in rapid succession. It is
-	// quadrupled while the application commits at full speed. The default is 500 µs.
+	// Interval is the time between two polls of the WAL under write load. The default is 500 µs. If commits
+	// average less than 100 µs apart, the interval is quadrupled to leave the application more CPU time.
 	Interval time.Duration
 	// Poll is how often the database is checked if no file notification arrives. An idle database is checked
 	// less often (see RestAfter). The default is 1 s.
@@ -106,7 +106,8 @@ var (
 	// from the last captured frame. This package reports it as a [*Discontinuity].
 	ErrDiscontinuous = errors.New("the WAL does not continue from the captured position")
 	// ErrFenced means that the database is fenced: its header in page 1 marks it as read-only. A primary never
-	// sets that mark while it captures, so the mark was set before capture started or by another process.
+	// sets that mark while its Capture is running. Either the mark was already there, or another process set
+	// it.
 	ErrFenced = errors.New("the database was fenced by another process")
 	// ErrPageSize means that the database's page size differs from the captured one. Its replication must be
 	// reinitialized.
@@ -132,8 +133,9 @@ var (
 // captured frame. It wraps [ErrDiscontinuous].
 type Discontinuity struct {
 	What string
-	// SameFile is true if the open database file is known to be the one that was last captured, within the same
-	// boot of the host. The file may still have been overwritten in place.
+	// SameFile is true if the database file is known to be the same file that the last shipped commit came
+	// from. After a reboot of the host, that cannot be known. Even the same file may have been overwritten in
+	// place.
 	SameFile bool
 }
 

@@ -17,10 +17,11 @@
 // with SQLite's read locks. Each read lock has a read mark, a frame number beyond which checkpoints may not
 // copy. Capture uses two kinds of lock:
 //
-//   - Normally it holds a lock whose mark is set to "unused". This lock prevents a restart, but lets
-//     checkpoints copy every frame.
+//   - Normally it holds a lock whose mark has the special value "unused", which sets no limit. This lock
+//     prevents a restart, but lets checkpoints copy every frame.
 //   - Once every frame is captured and checkpointed, it holds read lock 0 instead. This lock allows a restart,
-//     but blocks checkpoints. A second restart would need a checkpoint, so the new frames are safe.
+//     but blocks checkpoints. The WAL can therefore restart only once: the new frames must be checkpointed
+//     before another restart can overwrite them.
 //
 // Capture takes these locks directly, as OFD locks, without a read transaction. An idle Capture has no SQLite
 // connection open.
@@ -69,8 +70,9 @@
 // are blocked.
 //
 // The kernel removes a one-shot inotify watch inside the application's write call. At a few hundred commits per
-// second, that slows commits by up to a quarter. Capture therefore uses persistent watches. It mutes a watch
-// only during a burst of writes, because muting would add 80 µs to the lag of an isolated commit.
+// second, that slows commits by up to a quarter. Capture therefore uses persistent watches. During a burst of
+// writes, it tells a watch to stop reporting writes. It does not do so for an isolated commit, because changing
+// the watch would add 80 µs to that commit's lag.
 //
 // An empty WAL does not prove that no commit was missed. Every database has an empty WAL, with zero salts,
 // after its last connection closes.

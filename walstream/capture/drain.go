@@ -56,8 +56,8 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 	defer c.release()
 	for {
-		// Ship the existing commits before blocking writers. Any that remain must be held in memory until
-		// writers are unblocked.
+		// Ship the existing commits first. snapshotLocked blocks writers and has to buffer all unshipped
+		// commits in memory, so leave it as few as possible.
 		if _, err := c.stepLocked(ctx); err != nil {
 			return fail(err)
 		}
@@ -75,8 +75,9 @@ func (c *Capture) Snapshot(ctx context.Context) (*sqlitedb.Snapshot, walstream.P
 	}
 }
 
-// snapshotLocked briefly blocks writers and opens a database snapshot. It saves any unshipped commits in
-// c.pending; shipping them advances the position to exactly that of the snapshot.
+// snapshotLocked briefly blocks writers and opens a database snapshot. The snapshot may include commits that
+// are not shipped yet, which are saved in c.pending. Once the caller ships them, c.Position() matches the
+// snapshot.
 //
 // It returns nil and no error if the caller should retry.
 func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err error) {
@@ -97,9 +98,9 @@ func (c *Capture) snapshotLocked(ctx context.Context) (s *sqlitedb.Snapshot, err
 
 // blockWritersLocked acquires SQLite's write lock. The caller holds c.sem.
 //
-// It keeps capturing commits while it waits, to avoid a deadlock. An application's checkpoint may be holding
-// the write lock while waiting for our read lock. We can give up that read lock only after capturing the new
-// commits.
+// While it waits, it keeps polling the WAL to avoid a deadlock. An application's checkpoint may hold the write
+// lock and wait for the Capture's read lock. A poll reads the new commits, so that the Capture can give up that
+// read lock.
 func (c *Capture) blockWritersLocked(ctx context.Context) (*sqlitedb.WriteLock, error) {
 	type result struct {
 		lock *sqlitedb.WriteLock
@@ -155,8 +156,8 @@ func (c *Capture) Flush(ctx context.Context) (walstream.Position, error) {
 	return c.Position(), nil
 }
 
-// waitAndResealLocked waits for the write lock and then adds the checksums that SQLite omitted from committed
-// WAL frames.
+// waitAndResealLocked waits for the write lock and then adds missing checksums to committed WAL frames. A bug
+// in SQLite up to 3.49 can omit them after a partial rollback.
 func (c *Capture) waitAndResealLocked(ctx context.Context) error {
 	lock, err := c.blockWritersLocked(ctx)
 	if err != nil {

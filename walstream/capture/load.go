@@ -55,8 +55,8 @@ func (c *Capture) holdCheckpointsLocked(frames uint32) error {
 		return nil
 	case loads:
 		return c.db.HoldCheckpoints()
-	// Releasing SQLite's checkpoint lock would block until our own checkpoint ends. Leave the release to a
-	// later call.
+	// AllowCheckpoints waits for our own running checkpoint before it releases the lock. Do not block on that:
+	// a later call of holdCheckpointsLocked releases the lock.
 	case c.ckpt.running():
 		return nil
 	}

@@ -18,26 +18,28 @@ const (
 	idlePollFactor     = 60                   // an idle database is polled at this multiple of Config.Poll
 )
 
-// A WAL can restart only between the end of a checkpoint and the next commit. The polling loop busy-waits to
-// catch that moment.
+// A WAL can restart only between the end of a checkpoint and the next commit. [Capture.awaitCopied] busy-waits
+// to catch that moment.
 //
-// It does so once the WAL has longWAL frames, just below SQLite's automatic checkpoint at 1,000. Each wait
-// lasts at most longestCopy.
+//   - longWAL is the WAL length, in frames, at which it starts to do so. SQLite checkpoints automatically at
+//     1,000.
+//   - longestCopy is the timeout of each wait.
 const (
 	longWAL     = 950
 	longestCopy = 20 * time.Millisecond
 )
 
-// A database is under load if the last loadWindow batches of commits arrived about loadGap apart or faster.
-// Polling then replaces inotify, whose notifications slow down commits.
+// These constants define when a database is under load: its most recent batches of commits arrived in rapid
+// succession. loadWindow is the number of batches considered, and loadGap is the approximate limit on their
+// average spacing. Under load, polling replaces inotify, whose notifications slow down commits.
 const (
 	loadGap    = 1500 * time.Microsecond
 	loadWindow = 8
 )
 
-// These constants slow down polling while the application commits as fast as it can. If the average time
-// between commits is below the duration fullSpeed, the application is considered CPU-bound. The poll interval
-// is then multiplied by fullSpeedFactor to leave the application more CPU time.
+// These constants slow down the polling of the WAL to leave a CPU-bound application more CPU time. If the
+// average time between commits is less than the fullSpeed constant, the poll interval is multiplied by
+// fullSpeedFactor.
 const (
 	fullSpeed       = 100 * time.Microsecond
 	fullSpeedFactor = 4

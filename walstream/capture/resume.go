@@ -173,8 +173,9 @@ func (c *Capture) acquireFirstReadLock(ctx context.Context,
 	return h, s, err
 }
 
-// checkContinuity verifies that the WAL described by h continues from the location p. It returns a
-// [*Discontinuity] if it cannot prove that.
+// checkContinuity verifies that no commit can have been missed since p, the WAL location at which reading
+// stopped. The current WAL, described by h, must still contain that location. If checkContinuity cannot prove
+// that, it returns a [*Discontinuity].
 func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeader) error {
 	id, was := db.Identity(), sqlitedb.Identity{BootID: p.BootID, Device: p.Device, Inode: p.Inode}
 	no := func(format string, args ...any) error {
@@ -205,11 +206,11 @@ func checkContinuity(db *sqlitedb.DB, p walstream.Place, h sqlitefile.IndexHeade
 	}
 }
 
-// Uncaptured returns the number of application commits in the WAL after the given location. The table holds the
-// page checksums at that location, and may be nil.
+// Uncaptured returns the number of application commits in the WAL after the given location. The optional table
+// argument holds the page checksums at that location, which help to exclude lsnode's own commits.
 //
-// If the location cannot be found in the WAL, the boolean result is false. The count then covers the whole WAL,
-// and may be too low.
+// If the location cannot be found in the WAL, the boolean result is false and all application commits in the
+// WAL are counted. That count may be too low, because a WAL restart may have discarded some.
 func Uncaptured(ctx context.Context, db *sqlitedb.DB, place walstream.Place,
 	table *pagesum.Table) (commits int, proven bool, err error) {
 	for range readTries {
@@ -283,7 +284,8 @@ func page1At(db *sqlitedb.DB, frame uint32, table *pagesum.Table) (walstream.Che
 // countCommits counts the application's commits in the WAL after the given frame. It skips lsnode's own
 // commits, which only switch the database between read-only and writable.
 //
-// The last argument is the checksum of page 1 as of that frame, or 0 if unknown.
+// Such a switch leaves the checksum of page 1 unchanged. To help recognize one, the caller passes that checksum
+// as of the given frame, or 0 if unknown.
 func countCommits(db *sqlitedb.DB, after uint32, h sqlitefile.IndexHeader, before walstream.Checksum) (int, error) {
 	s, wal := commitScan{prevPage1Sum: before}, frames{db: db}
 	for frame := after + 1; frame <= h.MaxFrame; frame++ {

@@ -15,12 +15,13 @@ import (
 // commit changed them. Either a process bypassed SQLite or the disk is failing. It wraps [ErrRewritten].
 type Rewritten struct {
 	// Pages lists up to 4096 pages that were changed outside SQLite, in ascending order. It omits pages that
-	// the caller has passed to [Capture.Ignore]. The list can be empty only if [Rewritten.Built] is true.
+	// the caller has passed to [Capture.Ignore]. The list is empty only if the error reports a commit to an
+	// overwritten page; see [Rewritten.Built].
 	Pages []uint32
-	// Built is true if a page was overwritten outside SQLite and an application then committed a change to it.
-	// That commit has not been shipped.
+	// Built is true if an application built on damaged data: it committed a change to a page that had been
+	// overwritten outside SQLite. That commit has not been shipped.
 	Built bool
-	// Sum is the checksum that the replicated database would have if it included the outside changes in
+	// Sum is the database checksum that would result from replicating the current content of the pages in
 	// [Rewritten.Pages]. It is 0 if it was not computed.
 	Sum walstream.Checksum
 }
@@ -40,10 +41,11 @@ func (r *Rewritten) Unwrap() error { return ErrRewritten }
 // maxMismatches limits the number of differing pages that are reported.
 const maxMismatches = 4096
 
-// Below returns pages of the database file that were changed outside SQLite. It checks only page 1 and about
-// sampleSize evenly spaced pages. It skips a page whose newest version is only in the WAL.
+// Below spot-checks the database file beneath the WAL, and returns the numbers of pages that were changed
+// outside SQLite. It checks page 1 and about sampleSize evenly spaced pages. It skips a page whose newest
+// version is only in the WAL.
 //
-// The table must hold the page checksums as of the commit that ends at the given WAL frame.
+// The table argument must hold the expected page checksums as of the commit that ends at the given WAL frame.
 func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Table,
 	sampleSize uint32) (mismatched []uint32, err error) {
 	conn, err := db.Conn(ctx)
@@ -69,8 +71,8 @@ func Below(ctx context.Context, db *sqlitedb.DB, frame uint32, table *pagesum.Ta
 	return mismatched, nil
 }
 
-// comparison checks the pages of a database file against a table of expected checksums. Its frame field is the
-// last WAL frame that the table reflects.
+// comparison checks the pages of a database file against a table of expected checksums. The checksums describe
+// the database as of the WAL frame in comparison.frame.
 type comparison struct {
 	db    *sqlitedb.DB
 	table *pagesum.Table
@@ -127,8 +129,8 @@ func (s comparison) onlyInWAL(no uint32, h sqlitefile.IndexHeader) (bool, error)
 	return frame > copied, err
 }
 
-// changedByNewCommit reports whether a commit after WAL frame s.frame wrote the given page or truncated it
-// away. All those commits must still be in the WAL.
+// changedByNewCommit reports whether a new commit wrote the given page or truncated it away. A commit is new if
+// it follows s.frame in the WAL. The WAL must still contain every new commit.
 func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, error) {
 	now, err := s.db.Header(ctx)
 	if err != nil {
@@ -140,10 +142,11 @@ func (s comparison) changedByNewCommit(ctx context.Context, no uint32) (bool, er
 	return truncatedAway(s.db, no, s.frame, now.MaxFrame)
 }
 
-// Ignore lets capturing continue although the given pages were changed outside SQLite. Capture still fails with
-// [ErrRewritten] if it detects a later commit to one of those pages, because that commit may be corrupt.
+// Ignore tells the Capture to tolerate changes that were made to the given pages outside SQLite. The Capture
+// still fails with [ErrRewritten] if it detects a later commit to one of those pages, because that commit may
+// be corrupt.
 //
-// A change to page 1 cannot be ignored reliably: the check of an idle database reports it again.
+// Ignoring page 1 is unreliable: the Capture checks that page again when the database is idle.
 func (c *Capture) Ignore(ctx context.Context, pages []uint32) error {
 	if err := c.acquire(ctx); err != nil {
 		return err
@@ -161,14 +164,14 @@ func (c *Capture) Ignored() []uint32 {
 	return slices.Clone(c.ignored)
 }
 
-// rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite, or nil if the
-// user of the Capture has chosen to tolerate them all.
+// rewrittenLocked returns a [*Rewritten] error for pages that were overwritten outside SQLite. It leaves out
+// pages that were passed to [Capture.Ignore], and returns nil if none remain.
 //
-// A commit on top of an overwritten page is never tolerated. The last argument is true if such a commit is
-// already known.
+// If an application has committed a change to an overwritten page, the result is always an error. The built
+// argument is true if the caller has already found such a commit.
 func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, built bool) (err error) {
-	// An application may just have committed a change to one of the damaged pages. Check now, because such a
-	// commit may be corrupt and must not be shipped.
+	// An application may just have committed a change to a page that was overwritten outside SQLite. Such a
+	// commit may be corrupt and must not be shipped. Look for one, unless the caller has already found it.
 	if !built {
 		if built, err = c.commitOnBadPageLocked(ctx); err != nil {
 			return err
@@ -186,8 +189,9 @@ func (c *Capture) rewrittenLocked(ctx context.Context, mismatched []uint32, buil
 		update.Set(no, pagesum.Page(no, buf))
 	}
 	found := &Rewritten{Pages: mismatched, Built: built, Sum: update.Checksum()}
-	// A commit on top of a damaged page must not be shipped. Remember the error, because the next checkpoint
-	// erases the evidence.
+	// An application committed a change to an overwritten page, and that commit must not be shipped. Save the
+	// error in c.tainted. The next checkpoint replaces the page in the database file, so a later check could
+	// not detect the problem.
 	if built {
 		c.tainted = found
 	}
@@ -219,8 +223,8 @@ func (c *Capture) commitOnBadPageLocked(ctx context.Context) (bool, error) {
 		if before, err := index.Lookup(no, captured); err != nil {
 			return false, err
 		} else if before > index.Backfill() {
-			// The application read this page from the WAL, so any damage to the page in the database file is
-			// irrelevant.
+			// The page's previous version was in the WAL and not yet checkpointed. This commit was based on
+			// that version, so damage to the database file cannot have corrupted the commit.
 			continue
 		} else if before > 0 && !c.hold.mayRestart() && !c.suspect && !slices.Contains(c.ignored, no) {
 			// A partial checkpoint can leave an outdated version of this page in the database file, so a wrong

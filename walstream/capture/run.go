@@ -49,12 +49,12 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	if ctx.Err() != nil && (err == nil || errors.Is(err, context.Cause(ctx)) || errors.Is(err, ctx.Err())) {
 		return nil
 	}
-	// A damaged WAL causes many kinds of errors that no retry can fix. Check for it, and report it as
-	// ErrReplaced.
+	// A damaged WAL causes many kinds of errors that no retry can fix. Check for such damage and report it as
+	// ErrReplaced, which tells the caller to reopen the database.
 	if damaged := c.checkWAL(); errors.Is(damaged, ErrReplaced) && !errors.Is(err, ErrReplaced) {
 		if errors.Is(err, ErrRewritten) {
-			// A damaged WAL can make an intact database file look overwritten. Drop that misleading error; the
-			// next statement reports the WAL damage instead.
+			// With a damaged WAL, an intact database file can appear to have been modified outside SQLite. Drop
+			// the misleading ErrRewritten, and report only the WAL damage.
 			err = nil
 		}
 		err = errors.Join(damaged, err)
@@ -62,8 +62,9 @@ func (c *Capture) Run(ctx context.Context) (err error) {
 	return fmt.Errorf("capture %s: %w", c.cfg.Name, err)
 }
 
-// loop alternates between active polling and idle waiting. The polling runs on a temporary goroutine, so that
-// the goroutine that waits on an idle database keeps a small stack.
+// loop alternates between active polling and idle waiting. Polling makes deep calls that grow a goroutine's
+// stack, so it runs on a temporary goroutine. The waiting goroutine keeps a small stack, which saves memory
+// when many databases are idle.
 func (c *Capture) loop(ctx context.Context, t *filewatch.Target) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -100,8 +101,9 @@ func (c *Capture) pollUntilIdle(ctx context.Context, t *filewatch.Target, timer 
 			return 0, err
 		}
 		p.notePoll(int(c.Position().TXID - before))
-		// Enabling inotify takes time, so do it after the poll. A commit that arrives between the two steps is
-		// noticed by nextPollDelay.
+		// Request an inotify notification for the next write, if needed. The request takes time, so it comes
+		// after the poll. A commit in between triggers no notification, so the nextPollDelay method checks for
+		// such a commit.
 		p.arm(t, c.log.Warn)
 		if err := c.checkPath(t, p); err != nil {
 			return 0, err
@@ -225,8 +227,8 @@ func (c *Capture) pollLocked(ctx context.Context) (pollResult, error) {
 	return c.stepLocked(ctx)
 }
 
-// awaitCopied busy-waits briefly for a running checkpoint of a long WAL to finish, and then lets the WAL
-// restart.
+// awaitCopied busy-waits briefly for a running checkpoint to finish. It then switches the Capture's read lock,
+// which was keeping the WAL from restarting. It does nothing while the WAL is shorter than longWAL frames.
 //
 // Speed matters: if another commit arrives first, the WAL cannot restart until the next checkpoint.
 func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Target) error {
@@ -241,8 +243,8 @@ func (c *Capture) awaitCopied(ctx context.Context, l pollResult, t *filewatch.Ta
 		return nil
 	}
 	defer end()
-	// A checkpoint may take minutes. Remember the WAL's current state, so that later calls do not busy-wait for
-	// the same checkpoint again.
+	// A checkpoint may take minutes, so do not busy-wait for it on every poll. Save the wal-index header; later
+	// calls skip the wait until that header changes.
 	c.awaited = l.header
 	for began := time.Now(); ctx.Err() == nil && time.Since(began) < longestCopy; {
 		if h, ok := c.db.Index().Header(); !ok || h != l.header {
@@ -341,17 +343,18 @@ func (c *Capture) inProgressDelay(l pollResult, p *pacer, wait time.Duration) (t
 	return wait, nil
 }
 
-// copying reports whether a checkpoint is running. Passing false skips the check and returns false, to save a
-// system call.
+// copying reports whether another connection is running a checkpoint. In two cases it returns false without
+// making the system call:
 //
-// It also returns false while this Capture is suppressing the application's checkpoints. Our own checkpoints
-// announce their end, so they need no check.
+//   - The matters argument is false, because the answer would not affect the caller this time.
+//   - This Capture holds the checkpoint lock to suppress the application's checkpoints. Its own checkpoints
+//     wake the polling loop when they end.
 func (c *Capture) copying(matters bool) (bool, error) {
 	return c.lockHeld(sqlitefile.LockCheckpoint, matters && !c.db.HoldsCheckpoints())
 }
 
-// lockHeld reports whether someone else holds the given wal-index lock. A caller that does not need the answer
-// passes false to save a system call, and gets false.
+// lockHeld reports whether someone else holds the given wal-index lock. The test costs a system call, so the
+// matters argument makes it conditional: if that argument is false, the result is false.
 func (c *Capture) lockHeld(lock int64, matters bool) (bool, error) {
 	if !matters {
 		return false, nil
@@ -392,8 +395,8 @@ func (c *Capture) checkWAL() error {
 // checkFileLocked checks an idle database for interference by other programs: a write that bypassed SQLite, or
 // a switch to read-only.
 //
-// It skips the check unless the WAL is fully checkpointed and further checkpoints are blocked, because they
-// also change the file.
+// Checkpoints also change the database file. The check therefore runs only when the WAL is fully checkpointed
+// and further checkpoints are blocked.
 func (c *Capture) checkFileLocked(ctx context.Context, h sqlitefile.IndexHeader) error {
 	if !c.hold.mayRestart() || c.table.PageCount() == 0 || c.db.Index().Backfill() != h.MaxFrame {
 		return nil

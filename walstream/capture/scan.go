@@ -75,8 +75,8 @@ func (d *Difference) Pages(yield func(walstream.Page, error) bool) {
 	}
 }
 
-// Update returns a pending change that brings the page checksums given to [Scan] up to date. Call
-// [pagesum.Update.Commit] to apply it.
+// Update returns the new page checksums that [Scan] found, as an uncommitted update to the scanned checksum
+// table. Call [pagesum.Update.Commit] to apply it.
 func (d *Difference) Update() *pagesum.Update {
 	u := d.table.Begin(d.snapshot.PageCount(), nil)
 	for _, p := range d.pages {

@@ -62,10 +62,11 @@ func (c *Capture) verifyFileLocked(ctx context.Context, h sqlitefile.IndexHeader
 // detectWriteLocked reports whether something other than a checkpoint may have written to the database file. It
 // mainly watches the file's change time and size, and reports each such change only once.
 //
-// A checkpoint can mask such a write, so it also spot-checks a few pages from time to time.
+// Checkpoints change those values too, and can hide another write. detectWriteLocked therefore also spot-checks
+// a few pages from time to time.
 func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeader, pages comparison) (bool, error) {
-	// In this state our read lock blocks all checkpoints, so any change to the database file must have bypassed
-	// SQLite.
+	// The read lock that allows a WAL restart also blocks all checkpoints. While we hold that lock, any change
+	// to the database file must have bypassed SQLite.
 	if c.hold.mayRestart() {
 		now, err := c.db.Stamp()
 		if err != nil || now == c.hold.file {
@@ -80,7 +81,7 @@ func (c *Capture) detectWriteLocked(ctx context.Context, h sqlitefile.IndexHeade
 		return false, err
 	}
 	// A checkpoint has started, but has not touched the database file yet. Keep the file's last known change
-	// time and size for the next comparison.
+	// time and size, so that the next call can still detect a write that bypassed SQLite.
 	if now.file == (sqlitedb.Stamp{}) && now.sameCheckpoint(last) {
 		now.file = last.file
 	}

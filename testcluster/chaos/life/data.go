@@ -271,9 +271,10 @@ func (l *life) restoreBackup(ctx context.Context) error {
 	return l.recordRollback(b, moment{from: math.MaxInt64, until: math.MaxInt64 / 2, rows: rows}, from, 0)
 }
 
-// recordRollback updates the test's expectations after a database rollback that started at the given time.
+// recordRollback updates the expected commits in b after the test has rolled the database back to the earlier
+// state m. The rollback started at the clock reading since.
 //
-// The duration is a tolerance: the rollback may land that much earlier than requested.
+// The restored state may be up to maxLag older than m.
 func (l *life) recordRollback(b *ledger, m moment, since int64, maxLag time.Duration) error {
 	until := app.Clock()
 	_, notes, err := l.recordedCommits(b)

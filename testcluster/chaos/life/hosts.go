@@ -164,8 +164,9 @@ func (l *life) recover(ctx context.Context) error {
 		}
 	}
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// The node did not stop in time and had to be killed. Other shutdown errors are ignored, because a
-		// primary cannot replicate its last commits to dead nodes.
+		// Fail only if the node did not stop in time and had to be killed. Other shutdown errors are expected:
+		// a stopping primary reports an error if it cannot replicate its last commits, and the test has just
+		// killed all other nodes.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {

@@ -48,8 +48,9 @@ type moment struct {
 	at          time.Time
 	// rows holds the keys of the rows that the test read from the primary when it recorded this state.
 	rows map[oracle.Key]bool
-	// ambiguous is true if the database was observed shortly after a rollback. Restoring by timestamp is
-	// imprecise, so a restore to this time might return data from before the rollback.
+	// ambiguous is true if this state was observed shortly after the test rolled the whole database back to an
+	// older state. A restore by timestamp can land slightly early, so restoring this state might return data
+	// from before that rollback.
 	ambiguous bool
 }
 
@@ -57,8 +58,8 @@ type moment struct {
 // limited.
 const clockStep = 2 * time.Millisecond
 
-// checkRows returns an error if a restored database's rows differ from those that the test observed earlier.
-// The duration is a tolerance: the restore may land that much earlier than requested.
+// checkRows returns an error if a restored database's rows differ from the earlier state m. A restore can land
+// slightly early, so rows committed within maxLag before m may be missing.
 func (m moment) checkRows(rows map[oracle.Key]uint32, notes map[oracle.Key]oracle.Note, maxLag time.Duration) error {
 	var missing, later []oracle.Key
 	for k := range m.rows {
@@ -113,8 +114,8 @@ func (l *life) checkLedger(ctx context.Context, b *ledger) error {
 	if err != nil {
 		return fmt.Errorf("sync on %s: %w", primary, err)
 	}
-	// Read the wall clock first. Any commit that begins after the monotonic reading is then newer than the
-	// wall-clock time, which the test may use as a restore target.
+	// m.at may later serve as a restore target, so read it before m.until. Any commit that begins after m.until
+	// is then also newer than m.at, and must not appear in the restored database.
 	m.at = time.Now()
 	m.until = app.Clock()
 	copies := map[*testcluster.Node]map[oracle.Key]uint32{}
@@ -225,10 +226,10 @@ func (b *ledger) checkReplica(notes map[oracle.Key]oracle.Note, rows map[oracle.
 	return nil
 }
 
-// applyRollback records which commits must be present or absent after a database rollback. It takes the
-// rollback's start and end times.
+// applyRollback records which commits must be present or absent after the database was rolled back to the
+// earlier state m. The rollback ran during the interval [from, until].
 //
-// The duration is a tolerance: the rollback may land that much earlier than requested.
+// A rollback can land slightly early, so commits made within maxLag before m may be missing.
 func (b *ledger) applyRollback(m moment, notes map[oracle.Key]oracle.Note, from, until int64, maxLag time.Duration) {
 	b.lastRollback = until
 	for k, n := range notes {

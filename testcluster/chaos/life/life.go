@@ -50,16 +50,16 @@ type life struct {
 	plan    Plan
 	dir     string
 	setting string
-	// rng chooses the next action. While an action runs, rng is replaced by a generator with that action's own
-	// seed.
+	// rng chooses the next action. While an action runs, rng is a separate generator with that action's own
+	// seed. The action's random choices therefore do not depend on earlier actions.
 	rng   *rand.Rand
 	token string // path of the cluster token file
 
 	writers      map[*testcluster.Node]*app.Child
 	workers      int64 // number of writers started so far
 	hostsCreated int   // number of hosts created so far
-	// ledgers holds the expected commits of each registered database. The first database is never unregistered
-	// and has a writer on every node.
+	// ledgers holds the expected commits of each registered database. ledgers[0] always exists and belongs to
+	// the main test database, which has a writer process on every node.
 	ledgers      []*ledger
 	unregistered []*ledger
 	backupRows   map[oracle.Key]uint32 // rows in the backup; nil if there is no backup

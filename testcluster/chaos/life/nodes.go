@@ -51,9 +51,8 @@ func (l *life) kill(n *testcluster.Node) {
 func (l *life) stopAll(context.Context) error {
 	for _, i := range l.rng.Perm(len(l.Nodes)) {
 		if err := l.Nodes[i].Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-			// Fail only if the node did not stop in time. A primary exits with an error if it cannot replicate
-			// its last commits to a quorum. That is acceptable here, because the other nodes may already be
-			// stopped.
+			// Fail only if the node did not stop in time. Other shutdown errors are expected: the followers may
+			// already be stopped, so a primary may fail to replicate its last commits.
 			return err
 		}
 	}

@@ -24,10 +24,11 @@ const followInterval = 50 * time.Millisecond
 // --follow".
 const pollCycle = 70 * followInterval
 
-// replica is an "lsnode restore --follow" process that keeps a copy of the continuously written database up to
-// date from the archive. It reads from two simulated archive destinations, called main and mirror. Each one
-// either points to the cluster's real archive or makes reads hang. The mirror may also point to an outdated
-// copy of the archive.
+// replica is an "lsnode restore --follow" process that keeps a copy of the main test database up to date from
+// the archive.
+//
+// The process reads from two simulated archive destinations, called main and mirror. The test can make either
+// destination hang, and can make the mirror serve outdated data.
 //
 // Throughout the scenario, a goroutine polls the replica's status and checks the reported lag with
 // [freshness.check].
@@ -93,8 +94,9 @@ func (l *life) startReplica(ctx context.Context) (err error) {
 	if err := errors.Join(listener.Close(), os.Mkdir(dir, 0o755), r.main.set(live), r.mirror.set(live)); err != nil {
 		return err
 	}
-	// The replica reads from two archive destinations and prefers the first in a tie. List the mirror first,
-	// because the test sometimes freezes it to tempt the replica with outdated data.
+	// The replica reads from two archive destinations, r.main and r.mirror, and prefers the one listed first in
+	// a tie. The test sometimes makes r.mirror outdated. List it first, to check that the replica is not misled
+	// by outdated data.
 	r.service = &testcluster.Service{Name: "archive replica", LogFile: filepath.Join(dir, "replica.log"), Argv: []string{
 		l.opts.Binary, "restore", testcluster.DatabaseName, "--archive", "file://" + r.mirror.link, "--archive",
 		"file://" + r.main.link, "-o", r.path, "--follow", "--follow-interval", followInterval.String(),
@@ -131,8 +133,8 @@ func (r *replica) sample(ctx context.Context) (s api.Status, claimed time.Time, 
 	return s, claimed, err
 }
 
-// await polls the replica's status until the callback returns true or a timeout expires. It fails early if any
-// poll, including a background one, has found the reported lag too low.
+// await polls the replica's status until the callback returns true or a timeout expires. It fails early if the
+// replica has ever claimed to be more up to date than it was.
 func (r *replica) await(ctx context.Context, what string, holds func(s api.Status, claimed time.Time) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -163,8 +165,9 @@ func (r *replica) disturb(s Step) error {
 	mirror := []viewState{live, stale, stale, silent}[rng.IntN(4)]
 	restart := rng.IntN(4) == 0
 	err := r.main.set(main)
-	// Usually bring the mirror up to date just before freezing it. With the main archive destination hanging, a
-	// mirror that matches the replica could fool the replica into reporting no lag.
+	// Set up the hardest case most of the time: the main archive destination hangs, and the second one,
+	// r.mirror, is updated and then frozen. The replica finds no new commits there, but must not conclude that
+	// it has no lag.
 	if main == silent && mirror == stale && rng.IntN(4) != 0 {
 		err = errors.Join(err, r.mirror.set(live))
 	}
@@ -212,9 +215,9 @@ func (l *life) checkArchiveReplica(ctx context.Context) error {
 		return err
 	}
 	if r.main.state == silent {
-		// The test has made the main archive destination hang, so wait for the replica to report that. If the
-		// other destination is outdated, keep watching for a full poll cycle, to catch a false claim of being
-		// up to date.
+		// The test has made the replica's main archive destination hang. Wait until the replica reports that
+		// failure. If the second destination is outdated, also wait one pollCycle, to check that the replica
+		// does not claim to be up to date.
 		err := r.await(ctx, "report the silent destination", func(s api.Status, _ time.Time) bool {
 			return s.Archive.Places[1].State == api.ArchiveFailing &&
 				(r.mirror.state != stale || time.Since(archived.at) > pollCycle)

@@ -69,8 +69,9 @@ func (l *life) returnTogether(ctx context.Context) error {
 // also waits for the archive to catch up.
 func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	if err := n.Terminate(stopTimeout); errors.Is(err, testcluster.ErrKilled) {
-		// The node did not stop in time and had to be killed. Other shutdown errors are ignored, because a
-		// primary cannot replicate its last commits to dead nodes.
+		// Fail only if the node did not stop in time and had to be killed. Other shutdown errors are expected:
+		// a stopping primary reports an error if it cannot replicate its last commits, and the test has just
+		// killed all other nodes.
 		return err
 	}
 	if _, err := n.Run(ctx, "recover", "--yes"); err != nil {
@@ -86,8 +87,11 @@ func (l *life) recoverAlone(ctx context.Context, n *testcluster.Node) error {
 	return err
 }
 
-// startAfterElection gives the nodes that missed "lsnode recover" a chance to wrongly elect a primary of their
-// own. It starts the recovered node only after their election has begun, plus a random delay.
+// startAfterElection waits until one of the old nodes campaigns or is primary, and starts the recovered node
+// after a random delay.
+//
+// The old nodes were down when "lsnode recover" removed them from the cluster. The wait gives them a chance to
+// wrongly elect their own primary.
 func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.Node, old []*testcluster.Node) error {
 	elected := func(n *testcluster.Node) bool {
 		s, err := n.Status(ctx)
@@ -104,11 +108,11 @@ func (l *life) startAfterElection(ctx context.Context, recovered *testcluster.No
 	return l.start(recovered)
 }
 
-// checkNeverPrimary returns an error if a node became primary although "lsnode recover" had removed it from the
-// cluster. The last argument holds the events that the node had logged before the test restarted it.
+// checkNeverPrimary returns an error if n became primary although "lsnode recover" had removed it from the
+// cluster.
 //
-// The check covers only the node's first run after that restart. In later runs, the node has rejoined the
-// cluster and may become primary.
+// The check skips the old events listed in the before slice. It ends at the node's next Stopped event, because
+// the node then rejoins the cluster and may become primary.
 func checkNeverPrimary(n *testcluster.Node, before []events.Event) error {
 	all, err := recordedEvents(n)
 	for _, e := range all {

@@ -54,11 +54,11 @@ func (l *life) raiseTiming(ctx context.Context) error {
 	return fmt.Errorf("the timing level is still %s after %d stalls of the primary", before.Level, maxStalls)
 }
 
-// resetTiming returns the cluster to its lowest timing level, which has the shortest timeouts. It returns the
+// resetTiming switches the cluster to its lowest timing level, which has the shortest timeouts, and returns the
 // new timing.
 //
-// One voter's --timing flag applies to the whole cluster, so resetTiming restarts a follower with "--timing
-// lan", and then again without it.
+// It restarts a follower with "--timing lan", which pins the whole cluster to that level. A second restart
+// without the flag lets the level change again.
 func (l *life) resetTiming(ctx context.Context) (now api.Timing, err error) {
 	primary, err := l.WaitPrimary(ctx)
 	if err != nil {

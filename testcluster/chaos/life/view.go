@@ -16,7 +16,8 @@ import (
 type viewState string
 
 const (
-	// live means that the simulated archive links to the cluster's real archive, and so is up to date.
+	// live means that a simulated archive destination is up to date: it is a symbolic link to the cluster's
+	// real archive.
 	live  viewState = "live"
 	stale viewState = "stale" // a copy of the archive that receives no further updates
 	// silent means that the simulated archive hangs when a client reads from it.
@@ -37,9 +38,13 @@ type view struct {
 // looks for the newest data always opens it.
 var silentFolder = layout.EpochFolder(testcluster.DatabaseName, 1<<62, true)
 
-// set atomically points the simulated archive destination v at the real archive, a frozen copy of it, or a
-// directory in which reads hang. It does nothing if v is already in the given state. In particular, it does not
-// refresh an existing frozen copy.
+// set atomically changes what the simulated archive destination v serves:
+//
+//   - live: the real archive
+//   - stale: a frozen copy of the archive
+//   - silent: a directory in which reads hang
+//
+// If v is already in that state, set does nothing, so a frozen copy is not refreshed.
 func (v *view) set(state viewState) (err error) {
 	if state == v.state {
 		return nil
