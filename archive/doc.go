@@ -10,7 +10,7 @@
 // The main subpackages are:
 //
 //	store     the object store interface, its implementations, and encryption
-//	owner     which cluster owns an archive: cluster.json, authenticated by the token
+//	owner     which cluster owns an archive: cluster.json, authenticated by the cluster's secret token
 //	policy    upload and compaction intervals, and retention
 //	compose   builds files from a node's log or from archived objects
 //	layout    keys, folders and manifests
@@ -19,9 +19,9 @@
 //	restore   plans and executes restores
 //	livecopy  keeps a read-only replica at the archive's newest state
 //
-// Each database has a folder for each epoch in which it was archived. A folder can continue an earlier folder,
-// called its parent. A manifest file in the folder names the parent and the transaction at which the folder
-// branches off.
+// An epoch is one primary's term of office. Each database has a folder for each epoch in which it was archived.
+// A folder can continue an earlier folder, called its parent. A manifest file in the folder names the parent
+// and the transaction at which the folder branches off.
 //
 // Within a folder, segments are grouped into levels. Compaction merges the small segments of one level into
 // larger segments of the next level.
@@ -37,11 +37,11 @@
 //   - Only an epoch's primary adds new transactions to that epoch's folder. A restore that follows a folder to
 //     its parent ignores the parent's objects beyond the branch point.
 //   - Within one folder and level, objects become visible in TXID order, except during a repair.
-//   - A primary may repair a lost segment in any folder. Repairing a damaged segment requires deleting it
-//     first, which a primary does only in the folder of its own epoch.
-//   - Retention deletes an object only after the decision is committed to the Raft state. It measures age by
-//     the clock that timestamps the objects. It deletes nothing while the clocks of the nodes and the store
-//     disagree.
+//   - A primary may repair a lost segment in any folder. A damaged segment must be deleted first, so a primary
+//     repairs damaged segments only in its own epoch's folder.
+//   - Retention deletes an object only after the decision is committed to the Raft state. An object's age is
+//     measured by the store's clock, if the store has one. Retention deletes nothing while the clocks of the
+//     nodes and the store disagree.
 //   - Commit times never decrease from one transaction to the next.
 //   - A restore reads and verifies in full every object that it uses. The restored file matches the checksum
 //     recorded with the last object, if there is one. A damaged object yields an error that names it, never a

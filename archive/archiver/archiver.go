@@ -29,7 +29,8 @@ type Archiver struct {
 	mu        sync.Mutex
 	databases map[string]*Database // guarded by mu
 	queue     queue                // tasks with a due time; guarded by mu
-	// starved holds the tasks that are due but still waiting for their turn to run. Guarded by mu.
+	// Tasks that are due but have not started yet. Each kind of work (uploads, maintenance, test restores) has
+	// its own list. Guarded by mu.
 	starved [lanes][]*task
 	running [lanes]int // guarded by mu
 	// pauses counts the calls to Reset that are currently pausing the archiver. No job starts while it is above
@@ -51,11 +52,11 @@ type Database struct {
 	// Guarded by a.mu:
 	plan      *planner
 	forgotten bool // the database was removed by Forget
-	// The seen field is the time of the first commit notification since the latest upload began, or zero if
-	// there was none.
+	// The seen field is the time of the first [Database.Touch] call since the latest upload began, or zero if
+	// there was none. The next upload is scheduled from this time.
 	seen time.Time
-	// The written field is the value that the logged counter had when the last successful upload began. The
-	// difference between the two estimates the bytes still to be archived.
+	// The written field is a copy of the logged field, taken at the start of the last successful upload.
+	// Roughly (logged - written) bytes remain to be archived.
 	written         int64
 	errs            [lanes]error
 	snapshotWaiters waiters // callers waiting for a snapshot
@@ -70,14 +71,14 @@ type Database struct {
 
 	// Only this database's running upload job uses the next field, so it needs no lock.
 	retryEnd walstream.TXID // last TXID of a segment whose upload must be retried; 0 if none
-	// heal is true if the archive is damaged, so the next snapshot must be read from the live database instead
-	// of being built from archived objects.
+	// If the heal field is true, the archive is damaged. The next snapshot must then come from the live
+	// database, not from archived objects.
 	//
-	// Only one maintenance job runs at a time for a database. It has exclusive use of this field and the four
-	// below, so they need no lock.
+	// This field and the next four need no lock, because a database runs only one maintenance job at a time.
 	heal bool
-	// Sizes, by key, of the objects that passed the last periodic restorability check. The map is cleared if
-	// such a check or a test restore finds damage that requires a new snapshot.
+	// The size, by key, of each object that passed the last periodic check of the archive. The next check skips
+	// reading an object whose size is unchanged. The map is cleared if a check or a test restore finds damage
+	// that requires a new snapshot.
 	proven map[string]int64
 	// outline remembers which objects were needed for a restore when the archive was last checked. The next
 	// check can then skip older objects when it lists the store. If outline is nil, the next check lists
@@ -133,8 +134,8 @@ func (a *Archiver) Database(name string) *Database {
 		d.touchLocked(now)
 	}
 	if lastReport.TXID != 0 {
-		// This database already has an archive, which may have been lost or may use outdated encryption keys.
-		// Check the archive soon, even if the database stays idle.
+		// The Raft state says that this database was archived before. Objects may have been deleted since then,
+		// or the encryption keys may have changed. Check the archive soon, even if the database stays idle.
 		d.plan.proveBy(now.Add(proveFirst + time.Duration(len(a.databases))*proveFirstEach))
 	}
 	a.scheduleLocked(d, now)
@@ -248,8 +249,8 @@ func (a *Archiver) run(ctx context.Context, t *task, j job) {
 	t.running = false
 	a.running[t.lane]--
 	switch {
-	// A job that tests restoring from the archive records its own result. Just wake the callers that wait for
-	// it.
+	// Unlike other jobs, a test restore records its own success or failure. All that remains is to wake the
+	// callers that are waiting for the test.
 	case t.lane == laneTest:
 		t.d.testWaiters.notify(err)
 	case err == nil:
@@ -433,8 +434,9 @@ func (a *Archiver) Snapshot(ctx context.Context, name string) (walstream.Positio
 	d.snapshotWaiters = append(d.snapshotWaiters, done)
 	now := time.Now()
 	last := a.cfg.Log.Last(name).TXID
-	// An earlier snapshot request may be waiting for a future commit. Lower its target, so that this call does
-	// not hang on an idle database.
+	// After a segment is lost, the archiver may request a snapshot at a future transaction, wantedTXID. This
+	// call would wait for that transaction too, and hang on an idle database. Lower wantedTXID to the last
+	// commit.
 	d.plan.wantedTXID = min(d.plan.wantedTXID, last)
 	d.plan.wantSnapshot(last, now)
 	a.scheduleLocked(d, now)

@@ -97,9 +97,10 @@ type Config struct {
 	// Test runs a test restore of a database, as [restore.Source.Test] does, possibly on a less busy node. By
 	// default this node runs it, limited to Policy.TestRate.
 	Test func(ctx context.Context, db string) (restore.Result, error)
-	// Agree checks the clocks before the archiver deletes objects by age. If it returns an error, a clock may
-	// be wrong, and the deletion is postponed. Agree receives the store's URL and the store's current time,
-	// which is zero if the store has no clock. By default all clocks are trusted.
+	// The Agree callback checks that the clocks of the nodes and the store match, before the archiver deletes
+	// objects by age. An error postpones the deletion. The default accepts any clock.
+	//
+	// The callback receives the store's URL and current time. The time is zero if the store has no clock.
 	Agree  func(store string, shows time.Time) error
 	Logger *slog.Logger
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// TestAsFineAfterAnOutage checks that commits made during a store outage can be restored as precisely as any
-// others. The required precision is two seconds at first, and one minute after the fine-grained segments have
-// expired.
+// TestAsFineAfterAnOutage checks point-in-time recovery for commits made during a store outage. A restore must
+// end at most two seconds before the requested time. Days later, when the smallest segments have expired, the
+// limit is one minute.
 func TestAsFineAfterAnOutage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("too slow for -short")

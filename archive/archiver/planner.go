@@ -55,7 +55,8 @@ type planner struct {
 	policy Policy
 	began  time.Time // when this planner was created, normally at the start of the term
 
-	// When the database was first seen to need an upload job, usually because of a commit; zero if it needs none.
+	// The dirty field is the time at which the database started waiting for its next upload, usually because of
+	// a commit. It is zero if no upload is needed.
 	dirty time.Time
 	// flushRequested makes the next upload start immediately, instead of waiting for more commits to
 	// accumulate.
@@ -263,8 +264,8 @@ func (s *planner) uploaded(folder walstream.Epoch, o object, pos walstream.Posit
 	s.add(o, now)
 }
 
-// caughtUp records that an upload has succeeded. The argument is the time since which newer commits have been
-// waiting to be archived, or zero if there are none.
+// caughtUp records that an upload has succeeded. If new commits arrived during the upload, the dirty parameter
+// is the arrival time of the first one. Otherwise it is zero.
 func (s *planner) caughtUp(dirty time.Time) { s.dirty, s.flushRequested = dirty, false }
 
 // add queues the new segment o for merging into the next level, unless it is in the top level. It also
@@ -283,11 +284,11 @@ func (s *planner) add(o object, now time.Time) {
 	}
 }
 
-// inputs returns the next run of consecutive segments to merge, or nil if no merge is due. Lower compaction
-// levels go first.
+// The inputs method returns the next run of consecutive segments to merge, or nil if no merge is due. Lower
+// compaction levels go first.
 //
-// Many segments can pile up, for example during an outage. inputs then returns them in batches, so that each
-// merged segment covers the usual span of time.
+// Each level has a merge interval. A backlog, such as after an outage, is returned in batches that each span
+// about one interval.
 func (s *planner) inputs(now time.Time) []object {
 	for l, at := range s.due {
 		if at.IsZero() || at.After(now) {
@@ -304,8 +305,9 @@ func (s *planner) inputs(now time.Time) []object {
 	return nil
 }
 
-// The compacted method records that the input segments were merged into the larger segment o. The inputs are
-// now redundant, so it may schedule an earlier cleanup of the archive.
+// planner.compacted records that the input segments were merged into the larger segment o. The inputs are now
+// redundant. If Policy.Detail sets how long to retain them, a search for expired objects is scheduled no later
+// than the end of that period.
 func (s *planner) compacted(inputs []object, o object, now time.Time) {
 	s.dropPending(inputs, now)
 	s.add(o, now)
@@ -353,8 +355,8 @@ func (s *planner) boundary(level int, now time.Time) time.Time {
 func (s *planner) wantSnapshot(txid walstream.TXID, now time.Time) {
 	s.wanted, s.wantedTXID = true, max(s.wantedTXID, txid)
 	if s.archived.IsZero() {
-		// No snapshot is scheduled while the last archived position is unknown. Pretend that a commit arrived,
-		// because the resulting upload job looks up that position.
+		// Before the snapshot can start, an upload job must look up the last archived position. Trigger that
+		// job by pretending that a commit arrived.
 		s.sawCommit(now)
 	}
 }
@@ -389,8 +391,10 @@ func (s *planner) report() Report {
 // reported records that the progress report r was stored in the Raft state.
 func (s *planner) reported(r Report, now time.Time) { s.lastReport, s.reportedAt = r, now }
 
-// The swept method queues expired archive objects for deletion, until the queue is full. The caller also passes
-// the time at which more objects will expire, or zero if none will.
+// planner.swept records the result of a search for expired archive objects. It queues the ranges for deletion,
+// up to maxDeletes, and schedules another search.
+//
+// The next parameter is the time at which more objects will expire, or zero if none will.
 func (s *planner) swept(ranges []Range, next, now time.Time) {
 	if len(s.deletes) == 0 {
 		s.removeAt = now.Add(s.policy.Grace)
@@ -410,14 +414,15 @@ func (s *planner) swept(ranges []Range, next, now time.Time) {
 // maxDeletes limits the number of pending deletions, to keep the Raft state small.
 const maxDeletes = 100
 
-// removable decides which queued deletions of archive objects may run now. The current time must come from the
-// store's clock.
+// planner.removable decides which queued deletions of archive objects may run. The now parameter must come from
+// the store's clock.
 //
-// A deletion must first be saved in the Raft state and wait for a grace period.
+// A deletion may run once it is saved in the Raft state and a grace period has passed since it was queued.
 //
 // The results are:
 //   - ranges: the deletions that may run.
-//   - void: the deletions that a wrong clock dated in the future. The caller must discard them.
+//   - void: the deletions whose queuing time is in the future, which indicates a wrong clock. The caller must
+//     discard them.
 //   - next: how long to wait before calling removable again.
 func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Duration) {
 	next = s.policy.Grace
@@ -435,8 +440,8 @@ func (s *planner) removable(now time.Time) (ranges, void []Range, next time.Dura
 	return ranges, void, next
 }
 
-// The removed method drops finished or canceled deletions from the queue, and sets when to process the queue
-// again.
+// planner.removed takes ranges off the queue of archive objects that await deletion, because their deletion has
+// finished or was canceled. The queue is processed again at the given time.
 func (s *planner) removed(ranges []Range, next time.Time) {
 	s.deletes = slices.DeleteFunc(slices.Clone(s.deletes), func(r Range) bool { return slices.Contains(ranges, r) })
 	s.removeAt = next
@@ -446,10 +451,10 @@ func (s *planner) removed(ranges []Range, next time.Time) {
 // expired objects until retryDenied has elapsed. Other jobs are unaffected.
 func (s *planner) deleteDenied(now time.Time) { s.noDeletesUntil = now.Add(retryDenied) }
 
-// The failed method records that job j has failed. It delays further jobs in the same lane (uploads or
-// maintenance) with exponential backoff.
+// planner.failed records the failure of job j. It delays further jobs of the same kind (uploads or maintenance)
+// with exponential backoff.
 //
-// A failure during maintenance may mean that the archive is damaged, so it triggers a restorability check
+// A maintenance failure may mean that the archive is damaged. It therefore triggers a check of the archive,
 // unless a repair is already scheduled.
 func (s *planner) failed(l lane, j job, now time.Time) {
 	if l == laneMaintenance && s.healAt.IsZero() {
@@ -460,11 +465,11 @@ func (s *planner) failed(l lane, j job, now time.Time) {
 	s.lastFailed[l], s.retry[l] = j, now.Add(wait)
 }
 
-// The succeeded method ends the retry backoff after job j has succeeded. It reports whether the caller should
-// clear the error from the previous failure.
+// planner.succeeded records the success of job j and ends the retry delay. It reports whether the caller should
+// clear the previous failure's error.
 //
-// A successful check of the archive does not show that other jobs, such as compaction, work again. Their errors
-// therefore stay.
+// The result is false if j only checked the archive and the failure came from another job, such as compaction.
+// That job may still be failing.
 func (s *planner) succeeded(l lane, j job) bool {
 	s.retry[l] = time.Time{}
 	if j == jobProve && s.failures[l] > 0 && s.lastFailed[l] != jobProve {

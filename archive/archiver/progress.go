@@ -22,8 +22,8 @@ type Report struct {
 	Time     time.Time          `json:"time"`     // commit time of TXID
 	// when the newest snapshot was created or, if that is unknown, when archiving resumed
 	Snapshot time.Time `json:"snapshot,omitzero"`
-	// Keep is the TXID of a requested restore point that is not archived yet, or 0. A restore applies only
-	// whole segments, so one must end at this transaction.
+	// The Keep field is the TXID of a requested restore point that is not archived yet, or 0. A segment must
+	// end at this transaction, because a restore cannot stop in the middle of a segment.
 	Keep    walstream.TXID `json:"keep,omitzero"`
 	Deletes []Range        `json:"deletes,omitempty"` // expired objects that are scheduled for deletion
 	Proven  Proof          `json:"proven,omitzero"`   // the last successful restorability check
@@ -47,7 +47,7 @@ func (r Range) covers(o Range) bool {
 	return r.Epoch == o.Epoch && (r.Folder || !o.Folder && r.Level == o.Level && r.Max >= o.Max)
 }
 
-// The same method reports whether the newer report o differs too little from r to be worth a Raft write.
+// Report.same reports whether r and the newer report o are so similar that saving o is not worth a Raft write.
 func (r Report) same(o Report) bool {
 	return r.Epoch == o.Epoch && r.TXID == o.TXID && r.Checksum == o.Checksum && r.Snapshot.Equal(o.Snapshot) &&
 		slices.Equal(r.Deletes, o.Deletes) &&

@@ -19,8 +19,8 @@ const (
 	// proofGrace is the minimum time for which a periodic verification of the archive must be overdue before it
 	// counts as an error.
 	proofGrace = 6 * time.Hour
-	// proofReportInterval is the minimum time between two verification results that are worth saving if the
-	// archive has not changed. It limits Raft writes for idle databases.
+	// proofReportInterval limits Raft writes for idle databases. If a check of an unchanged archive succeeds,
+	// the result triggers a write only if the saved result is at least this much older.
 	proofReportInterval = time.Hour
 )
 
@@ -59,8 +59,9 @@ func (p Proof) worthReporting(lastReport Proof) bool {
 	return p.TXID != lastReport.TXID || p.At.Sub(lastReport.At) >= proofReportInterval
 }
 
-// The expired method returns an error if the archive has gone unverified for too long. Unlike [Report.Expired],
-// it also sets a deadline for an archive with no recorded verification.
+// planner.expired returns an error if the archive has gone unverified for too long. [Report.Expired] exempts an
+// archive with no recorded verification. This method does not: it counts from the planner's creation or, for
+// test restores, from the last repair.
 func (s *planner) expired(now time.Time) error {
 	r := s.report()
 	if r.TXID == 0 {

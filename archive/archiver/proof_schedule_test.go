@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// A segment that is uploaded while a restorability check runs gets a check of its own soon afterward.
+// The archiver periodically checks that the archive can be restored. If a segment is uploaded during such a
+// check, another check must follow soon.
 func TestUploadDuringCheck(t *testing.T) {
 	now := time.Now()
 	s := newPlanner(sweepPolicy(), Report{}, now)

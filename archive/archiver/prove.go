@@ -77,8 +77,10 @@ func (a *Archiver) prove(ctx context.Context, s store.Store, d *Database) error 
 	return errors.Join(err, a.renewManifests(ctx, s, plan), a.snapshotForNewRecipients(ctx, s, d, plan))
 }
 
-// expectedEnd returns the TXID that a restore should reach if the archive is intact. It returns zero if this
-// node's log lacks the last archived commit, because the cluster may have discarded that commit.
+// expectedEnd returns the TXID that a restore should reach if the archive is intact.
+//
+// It returns zero if this node's log lacks the last archived commit. A cluster that recovers from losing its
+// quorum can discard even archived commits.
 func (a *Archiver) expectedEnd(d *Database) walstream.TXID {
 	a.mu.Lock()
 	r := d.plan.report()
@@ -169,8 +171,8 @@ func (s *planner) proved(txid walstream.TXID, now time.Time) {
 		s.proveBy(now.Add(proveAfter))
 	}
 	if s.archived.IsZero() && !s.renewAt().After(now) {
-		// A fresh snapshot is due, but none is scheduled while the last archived position is unknown. Trigger
-		// an upload job, which looks up that position.
+		// A fresh snapshot is due. Before it can start, an upload job must look up the last archived position.
+		// Trigger that job by pretending that a commit arrived.
 		s.sawCommit(now)
 	}
 }
@@ -182,8 +184,8 @@ func (s *planner) broken(now time.Time) {
 	s.healWait = min(max(2*s.healWait, healFirst), healLongest)
 	s.proveAt = s.healAt.Add(proveAfter)
 	if s.archived.IsZero() {
-		// The planner starts no snapshot while the last archived position is unknown. Trigger an upload job,
-		// which looks up that position.
+		// Before the repair snapshot can start, an upload job must look up the last archived position. Trigger
+		// that job by pretending that a commit arrived.
 		s.sawCommit(now)
 	}
 }

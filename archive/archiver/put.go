@@ -61,12 +61,12 @@ func verifyExisting(ctx context.Context, s store.Store, key string, size int64, 
 // continue.
 type folder struct {
 	mu sync.Mutex
-	// parent is the position in an earlier epoch's archive after which this epoch's uploads start. Guarded by
-	// mu.
+	// The parent field is the archived position that this folder continues from. That position is stored in an
+	// earlier primary's folder. Guarded by mu.
 	parent      archiveEnd
 	hasManifest bool // The manifest is known to be stored. Guarded by mu.
-	// The encoded manifest; nil until it is built or loaded. The bytes are reused for every upload of the
-	// manifest, until Reset starts a new archive. Guarded by mu.
+	// The encoded manifest file of this archive folder; nil until it is built or loaded. A manifest must never
+	// change, so every upload of it reuses these bytes. [Archiver.Reset] clears them. Guarded by mu.
 	text []byte
 }
 
@@ -103,8 +103,10 @@ func (a *Archiver) ensureManifest(ctx context.Context, s store.Store, d *Databas
 	return nil
 }
 
-// invalidateManifest makes the next ensureManifest call rewrite the stored manifest if it is missing or
-// damaged. It reports whether a copy of the manifest is already in memory.
+// invalidateManifest forgets that the folder's manifest was uploaded. The next ensureManifest call then checks
+// the stored manifest and replaces a missing or damaged one.
+//
+// The result is true if the original bytes are still in memory for such a repair.
 func (f *folder) invalidateManifest() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -121,9 +123,11 @@ func (f *folder) resume(m layout.Epoch, text []byte) {
 	f.text, f.hasManifest = text, true
 }
 
-// setParent links this epoch's archive to position e in an earlier epoch's archive. The link cannot change once
-// this epoch's manifest file has been generated. In that case, setParent only reports whether e matches the
-// existing link.
+// setParent sets the parent of f to e and reports whether it succeeded. The parent is the archived position
+// that the folder continues from.
+//
+// Once the folder's manifest has been generated, the parent is fixed, and setParent succeeds only if e matches
+// it.
 func (f *folder) setParent(e archiveEnd) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,8 +137,8 @@ func (f *folder) setParent(e archiveEnd) bool {
 	return f.parent.epoch == e.epoch && f.parent.pos.TXID == e.pos.TXID && f.parent.pos.Checksum == e.pos.Checksum
 }
 
-// pendingParent returns the earlier epoch whose archive this epoch is about to extend. It returns false if
-// there is none, or if this epoch's manifest already names that epoch.
+// pendingParent returns the epoch of the earlier archive folder that f is about to continue. It returns false
+// if f continues no folder, or if the manifest of f has already been generated.
 func (f *folder) pendingParent() (walstream.Epoch, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

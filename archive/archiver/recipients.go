@@ -16,8 +16,10 @@ type encrypting interface {
 	Current(ctx context.Context, manifest string) (bool, error)
 }
 
-// snapshotForNewRecipients requests a snapshot if a restore would read data that was encrypted with outdated
-// keys. Afterward, the current keys alone can restore the database. The request is made once per database.
+// snapshotForNewRecipients requests a snapshot if a restore would need outdated encryption keys. The new
+// snapshot makes the old keys unnecessary for restoring the newest state.
+//
+// After one request, d.rekeyRequested suppresses further requests.
 func (a *Archiver) snapshotForNewRecipients(ctx context.Context, s store.Store, d *Database, plan *restore.Plan) error {
 	e, ok := s.(encrypting)
 	if !ok || d.rekeyRequested {

@@ -18,8 +18,9 @@ func (s *planner) renewAt() time.Time {
 	return s.snapshot.Add(max(s.policy.Retention, s.policy.Snapshot))
 }
 
-// levelSpare is the compaction level under which a replacement snapshot is stored temporarily. It keeps the
-// database restorable while an old or damaged snapshot with the same key is deleted.
+// levelSpare is the compaction level that holds a temporary copy of a new snapshot. Objects cannot be
+// overwritten, so replacing a snapshot requires deleting the old one first. The copy keeps the database
+// restorable in the meantime.
 const levelSpare = layout.LevelSnapshot - 1
 
 // replaceSnapshot uploads a snapshot even if one exists for the same transaction. Objects are never
@@ -39,8 +40,8 @@ func (a *Archiver) replaceSnapshot(ctx context.Context, s store.Store, d *Databa
 	case err != nil:
 		return object{}, err
 	}
-	// Delete any temporary copy of the snapshot that an interrupted call left behind, because an upload cannot
-	// overwrite it.
+	// The new snapshot is first uploaded to the spare key. An interrupted call may have left an object there.
+	// Delete that object, because uploads cannot overwrite.
 	if err := s.Delete(ctx, spare); err != nil && !errors.Is(err, store.ErrDenied) {
 		return object{}, err
 	}

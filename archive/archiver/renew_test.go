@@ -55,8 +55,8 @@ func TestOtherRecipients(t *testing.T) {
 			var ends []walstream.TXID
 			for i, keys := range []*sealed.Keys{
 				nil, first.keys(t), second.keys(t, first),
-				// In the last round, the archiver gets only the newest key, so it cannot decrypt what earlier
-				// rounds encrypted.
+				// The last key rotation omits the older keys. The archiver must then cope with existing objects
+				// that it cannot decrypt.
 				third.keys(t),
 			} {
 				w.sealKeys = keys

@@ -94,8 +94,9 @@ func (a *Archiver) repair(ctx context.Context, s store.Store, d *Database, hole 
 	return err
 }
 
-// firstMissing returns the first of the lost segments that made up a gap in the archive. If their original
-// boundaries are unknown, the whole gap counts as one segment.
+// firstMissing returns the first segment to rebuild for a gap in the archive. A gap can span several lost
+// segments. Their boundaries are looked up in s.pending, the compaction queue. If the queue has none of them,
+// the whole gap is returned.
 func (s *planner) firstMissing(missing layout.Segment) layout.Segment {
 	if int(missing.Level) >= len(s.pending) {
 		return missing

@@ -144,8 +144,8 @@ func TestLostForGood(t *testing.T) {
 	})
 }
 
-// Snapshot must succeed on an idle database, even if an earlier snapshot request is still waiting for a future
-// commit.
+// After a segment is lost, the archiver may request a snapshot that has to wait for the next commit. That
+// pending request must not block a call to Snapshot on an idle database.
 func TestSnapshotOfIdleAfterLoss(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.newTerm(testPolicy())

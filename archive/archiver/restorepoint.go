@@ -7,13 +7,11 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// Keep creates a restore point, so that the database can later be restored to exactly txid. That transaction
-// must be the last one logged.
+// Archiver.Keep creates a restore point, so that the database can later be restored to exactly txid. That
+// transaction must be the last one logged.
 //
-// Keep does not wait for the transaction to be archived. It saves the request in the Raft state, so that the
-// request survives a failover.
-//
-// A new restore point replaces an earlier one that is not archived yet.
+// The method saves the request in the Raft state, where it survives a failover. It does not wait for the upload
+// of txid. Until that upload, another call for the same database replaces the request.
 func (a *Archiver) Keep(ctx context.Context, name string, txid walstream.TXID) error {
 	a.mu.Lock()
 	d := a.databases[name]

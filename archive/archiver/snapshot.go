@@ -66,11 +66,11 @@ func (a *Archiver) snapshot(ctx context.Context, d *Database) (err error) {
 	return nil
 }
 
-// prepareSnapshot reports whether the next snapshot is a routine refresh for an idle database. The caller may
-// then have to replace an existing snapshot with the same key.
+// prepareSnapshot reports whether the next snapshot merely refreshes an idle database's snapshot. If so, the
+// caller may have to replace the old snapshot.
 //
-// If a test restore has found the archive damaged, prepareSnapshot also switches the snapshot's source to the
-// live database.
+// As a side effect, it sets d.heal if a test restore has found the archive damaged. The snapshot is then read
+// from the live database, not from the archive.
 func (a *Archiver) prepareSnapshot(d *Database) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -18,17 +18,17 @@ import (
 type epochFolder struct {
 	layout.Epoch
 	levels [layout.LevelSnapshot + 1][]layout.Listed // the objects of each level, in order
-	// limit is the highest TXID in this epoch's folder that belongs to the current timeline. That timeline
-	// consists of the newest folder and the chain of earlier folders that it continues. The limit is 0 for a
-	// folder outside that chain.
+	// The limit field is the highest TXID in this folder that counts as part of the database's current history.
+	// A later primary may have branched off at that TXID. The limit is 0 if none of the folder is part of that
+	// history.
 	limit walstream.TXID
 }
 
-// listFolders lists the archive folders in which to look for expired objects, in epoch order. It skips a folder
-// whose manifest is missing or cannot be decrypted.
+// listFolders lists the archive folders in which to look for expired objects, oldest epoch first.
 //
-// A corrupt manifest hides which older folders a restore needs. To protect them from deletion, listFolders
-// returns only the folders after it, and logs a warning.
+// Each folder has a manifest. If the manifest is missing or cannot be decrypted, that folder is omitted. If the
+// manifest is corrupt, listFolders logs a warning and omits all older folders too, because a restore might need
+// any of them.
 func listFolders(ctx context.Context, s store.Store, db string, log *slog.Logger) ([]*epochFolder, error) {
 	epochs, err := restore.NewSource(s, db).Epochs(ctx)
 	if err != nil {
@@ -84,10 +84,11 @@ func setChainLimits(folders []*epochFolder) {
 // That time is zero if no further expiry is in sight.
 //
 // The rules are:
-//   - Of the snapshots older than the retention period, the newest is kept. Everything before it expires.
+//   - Of the snapshots older than the retention period, the newest is kept. The segments and snapshots that
+//     precede it expire.
 //   - A segment that was merged into a larger one expires sooner; see Policy.Detail.
-//   - Each epoch has a folder. If the newest epoch does not build on a folder, that folder expires once all its
-//     objects are older than the retention period.
+//   - A folder outside the database's current history expires once all its objects are older than the retention
+//     period.
 func sweepable(p Policy, folders []*epochFolder, now time.Time) (ranges []Range, next time.Time) {
 	w := &sweep{policy: p, now: now}
 	based := false
@@ -110,8 +111,8 @@ type sweep struct {
 	next   time.Time
 }
 
-// old reports whether an object written at time t has reached the age limit. If the object is still too young,
-// old notes when it will reach the limit, so that another search for expired objects can be scheduled.
+// sweep.old reports whether an object written at time t has reached the age limit. For a younger object, it
+// lowers w.next to the object's expiry time, so that another search for expired objects can be scheduled.
 func (w *sweep) old(t time.Time, limit time.Duration) bool {
 	at := t.Add(limit)
 	if !at.After(w.now) {
@@ -151,11 +152,11 @@ func (w *sweep) upTo(f *epochFolder, l layout.Level, through walstream.TXID) {
 	}
 }
 
-// The merged method marks small segments in f as expired once compaction has copied them into a larger segment.
-// They must first reach the age set by Policy.Detail.
+// sweep.merged marks small segments in f as expired if compaction has copied them into a larger segment and
+// they have reached the age set by Policy.Detail.
 //
-// Segments that were merged together expire together, so the remaining small segments start where a larger one
-// ends.
+// Segments that were merged together expire together. A restore can thus continue from the end of a larger
+// segment with the remaining small ones.
 func (w *sweep) merged(f *epochFolder) {
 	for l, detail := range w.policy.Detail {
 		var through walstream.TXID
@@ -172,8 +173,9 @@ func (w *sweep) merged(f *epochFolder) {
 	}
 }
 
-// covering finds a segment at a compaction level above l that contains all transactions of o, preferring the
-// lowest level. It ignores snapshots, and segments that reach into an abandoned timeline.
+// epochFolder.covering finds a merged segment that contains all transactions of the given segment. It searches
+// the compaction levels above the given level, lowest first. It ignores snapshots, and segments that extend
+// past f.limit, where this folder's valid history ends.
 func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment, bool) {
 	for _, higher := range f.levels[l+1 : layout.LevelSnapshot] {
 		i, found := slices.BinarySearchFunc(higher, o.Min, func(h layout.Listed, txid walstream.TXID) int {
@@ -185,8 +187,8 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 			}
 			return 0
 		})
-		// Skip an object that starts at TXID 1. It is a copy of the whole database, not the result of merging
-		// segments.
+		// Only a merged segment counts as a match. An object that starts at TXID 1 is not one: it is a copy of
+		// the whole database.
 		if found && higher[i].Min > 1 && higher[i].Max >= o.Max && higher[i].Max <= f.limit {
 			return higher[i].Segment, true
 		}
@@ -194,11 +196,11 @@ func (f *epochFolder) covering(l layout.Level, o layout.Segment) (layout.Segment
 	return layout.Segment{}, false
 }
 
-// The folder method marks an epoch's entire archive folder as expired if everything in it is older than the
-// retention period.
+// sweep.folder marks the entire archive folder f as expired if everything in it is older than the retention
+// period.
 //
-// If the boolean argument is true, the folder expires regardless of age. This requires that later epochs alone
-// cover the whole retention period.
+// The caller sets the based parameter if later folders alone cover the whole retention period. Then f expires
+// regardless of its age.
 func (w *sweep) folder(f *epochFolder, based bool) {
 	newest := f.Created
 	for _, level := range f.levels {

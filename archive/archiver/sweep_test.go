@@ -21,8 +21,8 @@ func sweepPolicy() Policy {
 	}.WithDefaults()
 }
 
-// TestDeletesWait checks that the archiver does not delete an expired object too early. It must first announce
-// the deletion to the cluster. The grace period must also have passed.
+// TestDeletesWait checks the two preconditions for deleting an expired object. The archiver must have reported
+// the planned deletion to the cluster, and the delay set by Policy.Grace must have passed.
 func TestDeletesWait(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a long run of the archiver")

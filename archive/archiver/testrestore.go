@@ -19,11 +19,12 @@ const (
 
 // testState is the planner's state for test restores.
 type testState struct {
-	// The most recent successful test restore, possibly under an earlier primary. Its time is zeroed when
-	// damage found by a later test is repaired, so that another test runs soon.
+	// The most recent successful test restore, possibly under an earlier primary. Repairing the archive after a
+	// failed test zeroes last.At, so that another test runs soon.
 	last Proof
-	// The cleared field is when damage found by a test restore was last repaired, or zero if it never was. A
-	// successful test restore resets it to zero.
+	// The cleared field is the time of the last repair after a failed test restore. The deadline for a
+	// successful test is counted from this time. It is zero if there has been no such repair since the last
+	// successful test.
 	cleared time.Time
 	after   time.Time     // earliest start of the next scheduled test
 	wait    time.Duration // current backoff after a failure
@@ -62,8 +63,8 @@ func (t *testState) failed(now time.Time, damaged bool) {
 	t.after, t.damaged, t.wanted = now.Add(t.wait), damaged, false
 }
 
-// healed records that a new snapshot was uploaded. If the last test restore found damage, healed schedules
-// another one to confirm the repair.
+// testState.healed records the upload of a new snapshot. If the last test restore found the archive damaged,
+// the method schedules a new test restore to confirm that the snapshot repaired it.
 func (t *testState) healed(now time.Time) {
 	if t.damaged {
 		t.after, t.damaged, t.last.At = now.Add(t.wait), false, time.Time{}

@@ -76,7 +76,9 @@ func (a *Archiver) archived(d *Database) walstream.Position {
 }
 
 // uploadSegment uploads the next batch of unarchived transactions as one segment, going no further than goal.
-// The caller passes the duration of the previous upload, because slow uploads call for larger segments.
+//
+// The slow parameter is the duration of the previous upload. A slow store gets fewer, larger segments, so that
+// the archive can catch up.
 //
 // A failed upload may still have reached the store. A retry therefore sends exactly the same bytes, so that an
 // existing copy counts as success.
@@ -153,8 +155,8 @@ func (a *Archiver) collect(ctx context.Context, c *ltxfile.Collector, d *Databas
 			return d.retryEnd == 0 && (c.Bytes() >= policy.SegmentBytes || !t.Time.Before(full))
 		}
 		full = t.Time.Add(policy.Span(end.Time.Sub(t.Time), slow))
-		// Avoid a short final segment: if the remaining commits span less time than this segment, include them
-		// in it.
+		// Avoid a short final segment. If the time from the cutoff to the last commit is shorter than this
+		// segment's duration, extend this segment through the last commit.
 		if rest := end.Time.Sub(full); rest < full.Sub(t.Time) {
 			full = end.Time.Add(1)
 		}

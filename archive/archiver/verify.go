@@ -17,23 +17,25 @@ const (
 	recheckLongest = 8 * time.Second
 )
 
-// checked is the result of a successful restorability check. It makes the next check cheaper, and is never
-// modified.
+// The checked type describes the objects that passed a check of the archive. The next check uses it to avoid
+// listing and reading those objects again. A value is never modified.
 type checked struct {
 	outline *restore.Outline
 	// sizes holds the size of each archived object that passed the restorability check, by key.
 	sizes map[string]int64
 }
 
-// FlushVerified is like [Archiver.Flush], but if there is nothing to upload, it checks that the archive is
-// restorable up to the end of the log. If the check finds damage, FlushVerified starts the repair and waits
-// for it. A database without transactions is not checked.
+// FlushVerified is like [Archiver.Flush], but does not trust an archive that already seems up to date. In that
+// case it checks that the archive is restorable up to the end of the log. If the archive is damaged, it starts
+// a repair and waits for the result.
+//
+// A database without transactions is not checked.
 func (a *Archiver) FlushVerified(ctx context.Context, name string) error {
 	goal := a.cfg.Log.Last(name).TXID
 	a.mu.Lock()
 	d := a.databases[name]
-	// If there is nothing to upload, Flush can succeed even though the archive has been lost. That case needs a
-	// separate check afterward.
+	// With nothing to upload, Flush can succeed even if the archived objects have been deleted from the store.
+	// In that case, verify after the flush that a restore is still possible.
 	uploads := d != nil && d.plan.report().TXID < goal
 	a.mu.Unlock()
 	if err := a.Flush(ctx, name); err != nil || uploads || goal == 0 {

@@ -239,7 +239,8 @@ func (w *World) Encode(epoch walstream.Epoch, s layout.Segment) []byte {
 	return b.Bytes()
 }
 
-// commit returns transaction txid from epoch r or its ancestors, and generates it if it does not exist yet.
+// World.commit returns transaction txid as seen in epoch r, generating the transaction if necessary.
+// Transactions up to r.branch are inherited from the earlier epoch r.parent.
 func (w *World) commit(r *term, txid walstream.TXID) commit {
 	w.t.Helper()
 	if txid <= r.branch {

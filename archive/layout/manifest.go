@@ -53,8 +53,9 @@ type Epoch struct {
 	Start walstream.Position `json:"start"`
 }
 
-// The Left method reports whether this epoch started without p, a commit of an earlier epoch. Such a commit was
-// lost in a failover. The result is false if the epoch's start position is unknown.
+// Epoch.Left reports whether the commit at position p was lost in a failover. That is the case if p comes from
+// an earlier epoch but lies beyond or conflicts with e.Start, where this epoch's primary took over. The result
+// is false if e.Start is unknown.
 func (e Epoch) Left(p walstream.Position) bool {
 	s := e.Start
 	return p.Epoch < e.Epoch && !s.IsZero() &&
@@ -106,8 +107,8 @@ func DecodeEpoch(b []byte, database string, epoch walstream.Epoch) (Epoch, error
 	return e, nil
 }
 
-// These constants are the object metadata keys under which epoch.json stores the primary's display name and the
-// database's file name. Older lsnode versions would reject the names as unknown fields in the JSON itself.
+// These object metadata keys attach the primary's display name and the database's file name to epoch.json. The
+// two values are not in the JSON body, because older lsnode versions reject unknown fields there.
 const (
 	metaNode = "lsnode-node-name"
 	metaFile = "lsnode-file-name"

@@ -18,9 +18,9 @@ const (
 	// ahead means that the archive destination is newer than the replica, or that no replica exists yet. A
 	// newer destination may lack commits that the replica has, if a failover discarded them.
 	ahead
-	// behind means that the archive destination is older than the replica, although both come from the same
-	// cluster. A destination also counts as older if the replica has followed a failover that discarded the
-	// destination's last commit.
+	// The behind value means that the archive destination is older than the replica, and both come from the
+	// same cluster. This includes a destination whose last commit was lost in a failover, if the replica's
+	// state is from after that failover.
 	behind
 	unrelated // the destination holds a different history than the replica, such as another cluster's
 )
@@ -30,11 +30,11 @@ type answer struct {
 	// When this poll of the archive started. It is zero if no poll has finished or timed out yet.
 	began time.Time
 	head  restore.Head
-	// A poll can miss the newest commits in the archive. The unconfirmed field is the length of that blind
-	// spot, counted back from the start of the poll.
+	// A poll that guesses file names instead of listing them can miss the newest commits. The result is only
+	// known to include commits archived before the time (began - unconfirmed).
 	unconfirmed time.Duration
-	// The continues field is true if the polled Litestream backup is the one from which the replica was built.
-	// It is ignored for lsnode's own archives.
+	// The continues field applies only if the destination holds a Litestream backup. It is true if the replica
+	// was built from that same backup, so that updates can continue from it.
 	continues bool
 	err       error
 }
@@ -62,9 +62,9 @@ func (a answer) relate(replica restore.Head) relation {
 	return unrelated // the same epoch and TXID, but another checksum
 }
 
-// superseded reports whether the polled archive destination is made obsolete by the given newer state of the
-// database. This is so if the two come from different clusters, or if a failover discarded the destination's
-// last commit.
+// answer.superseded reports whether the polled destination holds an obsolete history. The newest parameter must
+// be a more recent state of the database. The history is obsolete if that state belongs to a different cluster,
+// or follows a failover that discarded the destination's last commit.
 func (a answer) superseded(newest restore.Head) bool {
 	return newest.OtherCluster(a.head) || newest.Abandons(a.head)
 }
@@ -82,12 +82,12 @@ func rank(answers []answer) (order []int) {
 }
 
 // candidates returns the indexes of the archive destinations from which the replica may be updated, best first.
-// Destinations with an older state from the replica's own cluster are left out.
+// It omits destinations that are behind the replica.
 //
 // A destination with unrelated data, such as another cluster's, can qualify in two cases:
-//   - [restore.Head.Compare] ranks it as newer than the replica.
-//   - Every destination has responded with unrelated data, for example because the operator configured a
-//     different archive.
+//   - It outranks the replica in [restore.Head.Compare], for example because its cluster began archiving more
+//     recently.
+//   - All destinations hold unrelated data, for example because the operator configured a different archive.
 func candidates(answers []answer, replica restore.Head) (usable []int) {
 	order := rank(answers)
 	repointed := !slices.ContainsFunc(answers, func(a answer) bool { return !a.ok() || a.relate(replica) != unrelated })
@@ -105,20 +105,20 @@ func candidates(answers []answer, replica restore.Head) (usable []int) {
 // assessment says how fresh the replica is and which archive destinations have problems, based on the latest
 // poll of each destination.
 type assessment struct {
-	// errs holds an error or nil for each archive store. A store that is merely out of date gets no error,
-	// provided that another store matches the replica.
+	// The errs field holds an error or nil for each archive store. Lagging behind the replica is not an error
+	// if some other store is at the replica's position.
 	errs     []error
 	complete bool // the latest poll of every destination succeeded
 	// The replica has every commit that was archived before this time. The time is zero if unknown.
 	current time.Time
 }
 
-// assess determines up to what time the replica is known to have all archived commits. Call it after updating
-// the replica, and pass the time of the replica's last commit if known. The time stays unknown until the
-// replica has caught up.
+// assess computes the replica's freshness: a time before which no archived commit is missing from the replica.
+// The freshness is unknown until the replica has caught up.
 //
-// An archive store that cannot be polled may hold newer commits. While that lasts, the replica counts as fresh
-// only up to its last commit, even if the database is just idle.
+// Call assess after updating the replica. The committed parameter is the time of the replica's last commit, if
+// known. That time serves as the freshness while any store cannot be polled, because such a store may hold
+// newer commits.
 func assess(answers []answer, replica restore.Head, committed time.Time) assessment {
 	s := assessment{errs: make([]error, len(answers)), complete: true}
 	usable := candidates(answers, replica)

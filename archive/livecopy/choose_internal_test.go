@@ -8,7 +8,8 @@ import (
 	"github.com/lsnode/lsnode/walstream"
 )
 
-// If a poll of the archive cannot vouch for the last four seconds, the replica must report four seconds of lag.
+// If a poll may have missed commits that were archived in the last four seconds, the replica must report four
+// seconds of lag.
 func TestUnconfirmedPoll(t *testing.T) {
 	now, head := time.Now(), restore.Head{Position: walstream.Position{Epoch: 1, TXID: 5, Checksum: 7}}
 	answers := []answer{{began: now, head: head}, {began: now, head: head, unconfirmed: 4 * time.Second}}

@@ -17,8 +17,8 @@ import (
 // fetchedPrefix is the name prefix of temporary files with downloaded pages.
 const fetchedPrefix = "fetched-"
 
-// fetched holds the pages that a restore plan downloaded. They are in a temporary file, each at the offset
-// that it has in the database.
+// The fetched type holds database pages downloaded from the archive. They are in a temporary file, each at the
+// same offset as in the database.
 type fetched struct {
 	restore.Result
 	file    *os.File

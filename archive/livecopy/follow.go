@@ -43,8 +43,8 @@ var ErrBehind = restore.ErrBehind
 // pollTimeout is how long a poll may take before its destination is reported as unresponsive.
 const pollTimeout = 5 * time.Second
 
-// maxInitialPauses limits the backoff while waiting for a database to appear in the archive. The pause between
-// polls is then at most maxInitialPauses * Config.Interval.
+// maxInitialPauses is the longest pause between polls, as a multiple of Config.Interval, while waiting for a
+// database to appear in the archive.
 const maxInitialPauses = 5
 
 // MaxPauses is the longest backoff between polls, as a multiple of Config.Interval.
@@ -55,10 +55,12 @@ type Status struct {
 	Path     string
 	Position walstream.Position // position visible to readers; zero if there is no replica yet
 	Time     time.Time          // commit time at Position; zero until this Follower has applied a change
-	// Current is a time up to which the replica has every archived commit. It is zero if unknown.
+	// The replica has every commit that was archived before the time in the Current field. The time is zero if
+	// unknown.
 	//
-	// While an archive store is unreachable, this time does not advance past the replica's last commit, because
-	// that store may hold newer ones.
+	// Successful polls normally advance it, even for an idle database. While an archive store is unreachable,
+	// it advances only to the timestamp of the replica's last commit, because that store may hold newer
+	// commits.
 	Current time.Time
 	Anew    int // number of times that a download of the entire database was started for an existing replica
 	Places  []PlaceStatus
@@ -78,8 +80,11 @@ type PlaceStatus struct {
 type Follower struct {
 	cfg Config
 	// The timeout field limits how long a poll may take before its archive store is reported as unresponsive.
-	// The grace field limits how long the final update in Promote waits for a slow store if another is
-	// available. Tests override both.
+	//
+	// Promote updates the replica one last time. The grace field limits how long that update waits for a slow
+	// store if another is available.
+	//
+	// Tests override both fields.
 	timeout, grace time.Duration
 	// committed is the commit time of the replica's position, if known. Only Run and Promote use it.
 	committed time.Time
@@ -163,8 +168,9 @@ func (f *Follower) Run(ctx context.Context) (err error) {
 	return nil
 }
 
-// worthWaiting reports whether an archive may still deliver the first copy of the database, given the result of
-// the latest attempt. A nil error counts, because the poll may not have finished.
+// worthWaiting reports whether to keep waiting for an archive to deliver the first copy of the database. err
+// comes from the latest attempt to read that archive. The result is true for a nil error, because the attempt
+// may still be running.
 func worthWaiting(err error) bool {
 	return err == nil || errors.Is(err, restore.ErrNoDatabase) || errors.Is(err, restore.ErrMissing) ||
 		errors.Is(err, restore.ErrNoResponse)
@@ -190,7 +196,8 @@ func (f *Follower) Promote(ctx context.Context) error {
 	return nil
 }
 
-// catchUp verifies the replica and updates it once. It returns nil if the replica is fit for promotion.
+// catchUp verifies the replica's checksum and updates the replica from the archive once. It returns nil if
+// [Follower.Promote] may go on to make the replica a writable database.
 func (f *Follower) catchUp(ctx context.Context, l *live) error {
 	if l.db != nil && !l.verified {
 		if err := l.verify(ctx); err != nil {
@@ -248,8 +255,9 @@ func nextDelay(before, interval time.Duration, moved bool) time.Duration {
 	return min(2*before, MaxPauses*interval)
 }
 
-// evaluate returns how fresh the replica is, and an error or nil for each archive store. The errors cover
-// failed polls, failed updates and a corrupt replica.
+// evaluate returns an assessment of how fresh the replica is and which archive stores have problems. A store
+// gets an error if polling it or updating from it failed. If the replica itself is corrupt, the remaining
+// stores get errContent.
 func (f *Follower) evaluate(l *live, p *poller) assessment {
 	s := assess(p.answers(), l.head(), f.committed)
 	intact := l.matchesPosition()
@@ -284,8 +292,9 @@ func (f *Follower) publish(l *live, p *poller, s assessment) {
 		for i, d := range p.all {
 			status.Places[i].Err, status.Places[i].Polled = s.errs[i], !d.answer.began.IsZero()
 		}
-		// Update the time up to which the replica is known to be fresh. If an archive store did not respond,
-		// s.current is only a low estimate, so do not move the time backward.
+		// The replica has every commit archived before status.Current. If a store did not respond, s.current
+		// falls back to the time of the replica's last commit, which may be long ago. Do not move
+		// status.Current backward in that case.
 		if !s.current.IsZero() && (s.complete || s.current.After(status.Current)) {
 			status.Current = s.current
 		}

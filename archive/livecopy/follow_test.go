@@ -16,8 +16,8 @@ import (
 	"github.com/lsnode/lsnode/walstream/apply"
 )
 
-// A replica keeps up with new segments, failovers, gaps in the archive, and a new epoch that discards commits
-// the replica already has. Only the last two cases need a full restore.
+// A replica must keep up with its archive. New segments and failovers are applied incrementally. A full restore
+// is needed after a gap in the archive, or if a new epoch discards some of the replica's commits.
 func TestFollow(t *testing.T) {
 	w := newWorld(t, store.NewMemory(nil))
 	path := filepath.Join(t.TempDir(), "copy.db")

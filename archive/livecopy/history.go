@@ -18,11 +18,11 @@ const (
 	historyVersion = 1
 )
 
-// history records which cluster and epoch the replica's commits come from. It is needed because a position
-// contains no cluster ID.
+// The history type records which cluster and epoch the replica's commits come from. A position contains no
+// cluster ID, so without this record another cluster's archive could be mistaken for the replica's own.
 //
-// It is saved before a replica is created, and whenever it changes. Replicas from older lsnode versions lack it
-// until they first follow an archive successfully.
+// The record is saved before a replica is created, and on every change. A replica from an older lsnode version
+// has no record until it first follows an archive successfully.
 type history struct {
 	Version int `json:"version"`
 	// These four fields describe the newest epoch that the replica has followed: its cluster, its number, when
@@ -31,8 +31,9 @@ type history struct {
 	Epoch   walstream.Epoch    `json:"epoch"`
 	Created time.Time          `json:"created"`
 	Start   walstream.Position `json:"start"`
-	// Reached is a position that the replica has had in its current epoch. After a crash, it keeps the replica
-	// from being mistaken for an earlier epoch's and then updated from an outdated archive.
+	// The Reached field is a position that the replica has had in its current epoch. After a crash, the
+	// replica's recorded position may be from an earlier epoch. This field then takes its place, so that an
+	// outdated archive does not look newer than the replica.
 	Reached walstream.Position `json:"reached"`
 	// Fingerprints are set only if the replica follows a Litestream backup. They describe a few of the backup's
 	// files, so that a later poll can tell whether the backup was replaced by a different one.
@@ -66,11 +67,11 @@ func (l *live) head() restore.Head {
 	}
 }
 
-// recordHistory durably records that the replica follows the cluster and epoch of head. It writes nothing if
-// the record is unchanged.
+// recordHistory durably records which cluster and epoch the replica follows, taking both from head, an
+// archive's newest state. It writes nothing if the record is unchanged.
 //
-// The recorded epoch can decrease only if the boolean argument is true. Pass true for a new replica, or one
-// that moves to an unrelated archive.
+// The recorded epoch normally never decreases. The switched parameter lifts that rule, for a replica that is
+// new or moves to an unrelated archive.
 func (l *live) recordHistory(head restore.Head, switched bool) error {
 	h, m := l.history, head.Manifest
 	if switched || m.Epoch >= h.Epoch {

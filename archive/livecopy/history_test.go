@@ -100,9 +100,9 @@ func promote(t *testing.T, path string, places ...Place) (string, error) {
 	return log.String(), err
 }
 
-// A replica can be switched from one cluster's archive to a newer cluster's, even though the new archive has a
-// lower epoch and TXID. Afterward, the replica does not go back to the old archive, even if the new one is
-// unreachable.
+// A replica is pointed at the archive of a second cluster, which started later than the first. The replica must
+// switch to that archive despite its lower epoch and TXID. Afterward, the replica must not go back, even if
+// only the first archive is reachable.
 func TestFollowAfterTakeover(t *testing.T) {
 	old := newWorld(t, store.NewMemory(nil))
 	old.begin(3, 1)

@@ -17,8 +17,8 @@ type destination struct {
 
 	polling time.Time // start of the running poll; zero if none is running
 	answer  answer    // result of the last poll, or a timeout error while an overdue poll is still running
-	// The unused field is true if a slow poll woke the main loop with a new result. The loop then processes
-	// that result before it polls this destination again.
+	// If true, a slow poll has delivered a new result that the main loop has not processed yet. The loop
+	// processes that result before it polls this destination again.
 	unused bool
 	// The suspect field is true if the last poll of this archive store failed or timed out. Such a store is not
 	// waited for once another has answered.
@@ -124,8 +124,10 @@ func (p *poller) markOverdue() {
 	}
 }
 
-// await waits up to p.timeout for the running polls of archive destinations. Once one destination has answered,
-// await stops waiting for destinations whose previous poll failed or was overdue.
+// await waits up to p.timeout for the running polls, which fetch each archive destination's newest state.
+//
+// A destination is suspect if its previous poll failed or timed out. Once any destination has answered, await
+// stops waiting for suspect ones.
 func (p *poller) await(ctx context.Context) {
 	defer p.markOverdue()
 	timeout := time.After(p.timeout)
@@ -169,9 +171,9 @@ func (p *poller) awaitAll(ctx context.Context, grace time.Duration, onWait func(
 	}
 }
 
-// sleep pauses between two rounds of polling the archive. A slow poll from an earlier round may finish during
-// the pause. sleep returns early if that poll reports a new position, or shows that a failing store works
-// again.
+// poller.sleep waits for the given delay before the archive stores are polled again. A slow poll may still be
+// running. The wait ends early if that poll succeeds and either finds a new position or is its store's first
+// success after a failure.
 func (p *poller) sleep(ctx context.Context, delay time.Duration) {
 	for wake := time.After(delay); ; {
 		select {

@@ -63,9 +63,9 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 		at, why = walstream.Position{}, restore.ErrBegunAnew
 	case r == unrelated:
 		at, why = walstream.Position{}, errUnrelated
-	// The replica has the wrong checksum. After a crash, it may just be ahead of its recorded position, which
-	// applying newer commits would fix. Here there are no newer commits, or no checksum to verify the result,
-	// so download the entire database.
+	// The replica has the wrong checksum, so download the entire database. Applying newer commits can fix a
+	// mismatch that a crash caused, but not in this case: the archive has either no newer commits or no
+	// checksum to verify the result.
 	case l.db != nil && !l.matchesPosition() && (r == same || head.Position.Checksum == 0):
 		at, why = walstream.Position{}, errContent
 	}
@@ -79,8 +79,8 @@ func (f *Follower) updateFrom(ctx context.Context, l *live, d *destination) erro
 // applyFrom updates the replica from archive store d, starting after the given position. A zero position
 // downloads the entire database.
 //
-// The switching flag must be true if the replica is moving to an unrelated archive. The error argument is only
-// for logging why a full download was needed.
+// The parameter named switching must be true if d holds a different history, such as another cluster's. The
+// parameter named why is the reason for a full download, and is only logged.
 func (f *Follower) applyFrom(ctx context.Context, l *live, d *destination, at walstream.Position, switching bool,
 	why error) (err error) {
 	got, plan, err := f.download(ctx, l, d, at, why)

@@ -75,7 +75,7 @@ func (l *live) checkFile(ctx context.Context) error {
 //
 // A position must be on record, and one of these must hold:
 //   - Only the device number has changed, as after a remount.
-//   - The replica's state directory was copied too, judging by its new inode number.
+//   - The replica's state directory also has a new inode number, which suggests that both were copied together.
 //   - The file's content has the recorded checksum.
 func (l *live) recognizeMoved(ctx context.Context) (walstream.Position, error) {
 	at, sameInode := l.replica.Previous()

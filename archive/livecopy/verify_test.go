@@ -52,8 +52,8 @@ func TestFollowMoved(t *testing.T) {
 	other.equals(path)
 }
 
-// The follower keeps checkpointing the replica's WAL after a chmod of the replica's file. A chmod looks like a
-// change by another process, which suspends checkpoints until the follower has verified the replica.
+// Checkpoints of the replica's WAL must resume after a chmod of the database file. A chmod looks like a write
+// by another process, so the follower pauses checkpoints until it has verified the replica.
 func TestFollowAfterChmod(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for two idle checkpoints")

@@ -93,13 +93,13 @@ func (h Header) allowsPage(no, prev uint32) bool {
 
 // maxFrame returns the maximum length of a valid frame (one compressed page with its header), in bytes.
 func (h Header) maxFrame() int64 {
-	// The 31 bytes allow for older LTX files, which wrap each page in an LZ4 frame. A supported LZ4 frame
-	// header has at most 15 bytes. The block length, the end mark and two optional checksums take 16 more.
+	// Older files wrap each page in an LZ4 frame, which adds up to 31 bytes: 15 for the LZ4 header, and 16 for
+	// the block length, the end mark and two optional checksums.
 	return frameHeaderSize + 31 + int64(lz4.CompressBlockBound(int(h.PageSize)))
 }
 
-// FindEnd returns the offset of the end mark, the six zero bytes between the last page frame and the index.
-// b holds the last [EndSize] bytes of a file of the given size. Errors wrap [ErrTruncated] or [ErrCorrupt].
+// FindEnd returns the offset of the end mark, the six zero bytes between the last page frame and the index. b
+// holds the last [EndSize] bytes of a file of the given size. Errors wrap [ErrTruncated].
 func FindEnd(b []byte, size int64) (int64, error) {
 	if len(b) != EndSize || size < minSize {
 		return 0, fmt.Errorf("read trailer: %w: %d bytes", ErrTruncated, size)

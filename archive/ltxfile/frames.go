@@ -17,8 +17,8 @@ import (
 type Frames struct {
 	header Header
 	unpack *unpacker
-	// The shift table combines CRCs, so that hashing a page once yields both the page checksum and the file
-	// checksum.
+	// The shift field is a lookup table for appending one page's CRC to an earlier CRC. Each page is thus
+	// hashed only once, although it is part of both the page checksum and the file checksum.
 	shift *shifter
 
 	r       bytes.Reader
@@ -74,11 +74,11 @@ func (f *Frames) Next() (uint32, error) {
 	return f.frame.no, nil
 }
 
-// Page decompresses the current page into dst, which must be one page long. Call it for every page that Next
-// finds, because the file checksum covers the uncompressed data.
+// Frames.Page decompresses the current page into dst, which must be one page long. Call it for every page that
+// Next finds, because the file checksum covers the uncompressed data.
 //
-// Page also returns the page's checksum. For page 1, the caller must use [pagesum.Page] instead, because that
-// page has a read-only flag that must not affect the checksum.
+// It returns the page's checksum. For page 1, ignore that result and compute the checksum with [pagesum.Page],
+// which disregards the read-only flag in that page.
 func (f *Frames) Page(dst []byte) (walstream.Checksum, error) {
 	f.pending = false
 	if err := f.unpack.unpack(f.frame, dst); err != nil {

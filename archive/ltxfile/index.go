@@ -17,8 +17,8 @@ import (
 type Chunk struct {
 	Offset, Length int64
 	Pages          int
-	// The CRC-32C of the LTX page index entries for this byte range. The decoder uses it to check that the
-	// pages it finds match the page index.
+	// The CRC-32C of the entries that the file's page index has for this chunk. The decoder rebuilds those
+	// entries from the chunk's data and compares the CRCs, to check that the index and the data agree.
 	index uint32
 }
 
@@ -44,8 +44,8 @@ func (x *Index) Verify(header []byte, chunks []Sums) (Sums, error) {
 	return x.verify(all)
 }
 
-// verify checks an LTX file against the checksum in its trailer. It takes the checksums of the file up to the
-// end of the last page, and returns those of the whole file.
+// verify checks an LTX file against the checksum in its trailer, and returns the checksums of the whole file.
+// The caller supplies the checksums of the first part of the file, up to the end of the last page.
 func (x *Index) verify(before Sums) (Sums, error) {
 	all := before.Then(x.sums)
 	if got := walstream.ChecksumFlag | walstream.Checksum(all.content); got != x.file {

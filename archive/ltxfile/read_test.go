@@ -270,9 +270,9 @@ func TestReadRefuses(t *testing.T) {
 			if !errors.Is(err, tt.want) && !(tt.name == "more at the end" && errors.Is(err, ErrTruncated)) {
 				t.Errorf("in parts: %v, want %v", err, tt.want)
 			}
-			// This case damages the index length that is recorded at the end of the file. The chunked reader
-			// uses that length to locate the index, so the file appears truncated. The sequential reader
-			// reaches the index by reading all pages, and then reports the wrong length as corruption.
+			// This case damages the index length at the end of the file, and the two readers return different
+			// errors. readInParts locates the index by that length, so it returns ErrTruncated. readInOrder
+			// reads the index first and then notices the mismatch, so it returns ErrCorrupt.
 			if tt.name == "a huge index" {
 				tt.want = ErrCorrupt
 			}

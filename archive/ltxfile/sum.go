@@ -28,8 +28,8 @@ type Sums struct {
 // Raw returns the CRC-32C of the data as it is stored in the file, without decompressing the pages.
 func (s Sums) Raw() uint32 { return s.raw }
 
-// Then returns the checksums of two adjacent sections combined. The receiver describes the first section, and
-// the argument describes the second.
+// Sums.Then combines the checksums of two adjacent sections of a file into the checksums of both together. The
+// receiver describes the first section, and the argument describes the second.
 func (s Sums) Then(next Sums) Sums {
 	return Sums{
 		content:       iso.mul(s.content, iso.shift(next.contentLength)) ^ next.content,

@@ -24,21 +24,21 @@ type Expect struct {
 	// Fresh is the age after which cluster.json is rewritten even if nothing has changed, because a store's
 	// lifecycle rules may delete old objects. Zero disables these rewrites.
 	Fresh time.Duration
-	// Recovery describes the last time that the caller's cluster was restarted from a single node after losing
-	// its quorum.
+	// The Recovery field describes this cluster's last restart with "lsnode recover". That command can split a
+	// cluster in two, so [ClaimForEpoch] uses the field to decide which part owns the archive.
 	Recovery Recovery
 }
 
 // ClaimForEpoch claims an unowned archive or verifies that the cluster owns it, like [Claim]. A primary calls
 // it before writing to the archive.
 //
-// A cluster can be replaced by a new one that is bootstrapped from the archive under the same cluster ID. The
-// argument named began, the cluster's very first epoch, tells the two apart; see [Owner.Floor]. The current
-// epoch cannot do that, because "lsnode recover" can raise it in the old cluster too.
+// The parameter named began is the cluster's very first epoch. If it is below [Owner.Floor], the cluster has
+// been replaced by one that was bootstrapped from the archive under the same ID. The current epoch is no use
+// for this test, because "lsnode recover" can raise it in the old cluster too.
 //
 // ClaimForEpoch records the members' addresses in cluster.json, so that a node can contact them before it
-// bootstraps a replacement cluster. It also records each new epoch, which makes a concurrent [Owner.Renew]
-// fail.
+// bootstraps a replacement cluster. It also records each new epoch. That write changes cluster.json, so the
+// compare-and-swap of a concurrent [Owner.Renew] fails.
 //
 // In addition to the errors of Claim, ClaimForEpoch can return these:
 //   - [ErrOutlived], if another cluster with the same ID has taken over the archive.
@@ -79,11 +79,11 @@ func ClaimForEpoch(ctx context.Context, s store.Store, cluster string, began, ep
 	return err
 }
 
-// Check verifies that the given cluster owns the archive. It returns a [*ForeignError] unless the cluster ID
-// and one of the keys match cluster.json.
+// Check verifies that the given cluster owns the archive. The cluster ID must match, and one of the keys passed
+// in must reproduce an HMAC stored in o. Otherwise the error is a [*ForeignError].
 //
-// The error wraps [ErrOutlived] if the cluster has been replaced by one restored from the archive. This test
-// needs the epoch in which the caller's cluster began. Pass zero to skip it.
+// The parameter named began is the cluster's first epoch, or zero if unknown. If it shows that the cluster has
+// been replaced by one restored from the archive, the error wraps [ErrOutlived].
 func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte) error {
 	if o.Cluster == cluster && began > 0 && o.Floor > began {
 		with := "a node that has not yet recorded its address"
@@ -98,15 +98,15 @@ func (o Owner) Check(s store.Store, cluster string, began uint64, keys ...[]byte
 	return o.check(s, cluster, keys...)
 }
 
-// The Known method returns the highest epoch recorded in cluster.json. The result is at least 1, because a new
-// cluster may use epoch 1 without having recorded it yet.
+// Owner.Known returns the highest epoch that the archive's owner is known to have reached. The result is at
+// least 1, because a new cluster may be in epoch 1 before it records any epoch.
 func (o Owner) Known() uint64 { return max(o.Floor, o.Epoch, 1) }
 
-// Renew hands the archive over to a new cluster that is being restored from it. The new cluster must use epochs
-// above floor. Later ownership checks reject any cluster that started below floor, which locks out the old one.
+// Renew hands the archive over to a new cluster that is being restored from it. The floor parameter is an
+// epoch: the new cluster must start above it, and clusters that started below it lose the right to write.
 //
-// Two restored clusters must not share epochs. Renew therefore fails if cluster.json has changed since it was
-// read, or if floor has not increased.
+// Two restored clusters must not share epochs. Renew therefore fails if floor <= o.Floor, or if cluster.json
+// has changed since o was read.
 func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	if floor <= o.Floor {
 		return fmt.Errorf("bootstrap from archive %s above epoch %d: a cluster was already bootstrapped from it above epoch %d",
@@ -120,10 +120,10 @@ func (o Owner) Renew(ctx context.Context, s store.Store, floor uint64) error {
 	return write(ctx, s, o, next)
 }
 
-// The Raise method increases the minimum epoch in cluster.json to at least the given value. Clusters that
-// started below that epoch then fail their ownership checks.
+// Owner.Raise locks a replaced cluster out of the archive by storing max(o.Floor, floor) in cluster.json. A
+// cluster that started below that epoch may no longer write.
 //
-// Use it for an archive store that was unreachable when the cluster was restored from another store.
+// Use it for a store that was unreachable when the replacement cluster was restored from another store.
 func (o Owner) Raise(ctx context.Context, s store.Store, floor uint64) error {
 	next := o
 	next.Floor = max(o.Floor, floor)

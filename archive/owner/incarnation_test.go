@@ -10,9 +10,10 @@ import (
 	"github.com/lsnode/lsnode/archive/store"
 )
 
-// Once a new cluster is bootstrapped from an archive, the old cluster can no longer claim that archive or
-// rotate its token there. The list of nodes stored in the archive survives a token rotation, but is cleared by
-// the bootstrap.
+// After a new cluster is bootstrapped from an archive, the old cluster's claims and token rotations must fail.
+//
+// The archive also records its owner's nodes. That list must survive a token rotation, and a bootstrap must
+// clear it.
 func TestOneLife(t *testing.T) {
 	s := store.NewMemory(nil)
 	first, second := []owner.Member{{Name: "n1", Address: "10.0.0.1:7400"}}, []owner.Member{{Name: "n2", Address: "10.0.0.2:7400"}}
@@ -91,8 +92,9 @@ func TestExpected(t *testing.T) {
 	}
 }
 
-// If "lsnode recover" splits one node off a cluster, only one side may write to the archive. The original
-// cluster wins if it kept working. Otherwise the recovered node wins.
+// "lsnode recover" restarts one node as a separate cluster. Only one of the two clusters may then write to the
+// archive. The original cluster wins if it has had a primary ever since the restart. Otherwise the recovered
+// node wins.
 func TestOneOfTwoParts(t *testing.T) {
 	const alone = 1_000_700 // the epoch in which one node restarts as a separate cluster after "lsnode recover"
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
@@ -113,8 +115,8 @@ func TestOneOfTwoParts(t *testing.T) {
 			}
 			continue
 		}
-		// The original cluster owns the archive, but the recovered node has already used a much higher epoch.
-		// Every claim in epoch 7 must fail with a BeyondError that names that epoch.
+		// The original cluster keeps the archive, but its rival has already recorded the much higher epoch
+		// alone+1. Every attempt to use the archive in epoch 7 must fail with a BeyondError for epoch alone+1.
 		for range 2 {
 			if beyond := new(owner.BeyondError); !errors.As(err, &beyond) || beyond.Epoch != alone+1 {
 				t.Errorf("those who lived on: %v", err)
@@ -134,8 +136,8 @@ func TestOneOfTwoParts(t *testing.T) {
 // try to use the archive. The right to write may change hands at first, but must settle on exactly one of them.
 func TestOneOfTwoRecoveries(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	// Two nodes are recovered an hour apart. Test both with and without the first node still working at the
-	// second recovery. If it is still working, it must win the archive.
+	// Simulate "lsnode recover" on two nodes, an hour apart. If lived is true, the first node is still running
+	// at the second recovery, and must end up as the archive's only writer.
 	for _, lived := range []bool{true, false} {
 		for _, epochs := range [][2]uint64{{1_000_100, 1_000_700}, {1_000_700, 1_000_100}} {
 			s := store.NewMemory(nil)
@@ -146,8 +148,9 @@ func TestOneOfTwoRecoveries(t *testing.T) {
 			archiving := func() (who []int) {
 				for i, r := range parts {
 					err := owner.ClaimForEpoch(t.Context(), s, "c", 1, epochs[i]+1, nil, owner.Expect{Recovery: r}, keyA)
-					// A BeyondError means that this node owns the archive but needs a higher epoch. Raise the
-					// epoch as a real node would, and count the claim as successful.
+					// A BeyondError means that this node owns the archive, but must first move to an epoch
+					// above beyond.Epoch. Do that as a real node would, and treat the ClaimForEpoch call as
+					// successful.
 					if beyond := new(owner.BeyondError); errors.As(err, &beyond) {
 						epochs[i] = beyond.Epoch + 1
 						err = nil

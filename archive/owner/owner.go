@@ -56,21 +56,20 @@ type Owner struct {
 	// Members lists the cluster's nodes as its primary last recorded them. It is empty if no primary has
 	// recorded them; older lsnode versions do not.
 	Members []Member
-	// Floor locks out an old cluster after a replacement has been restored from the archive. A cluster that
-	// started in an epoch below Floor may no longer write. The replacement starts above Floor. It is 0 if no
-	// cluster was replaced.
+	// The Floor field is a minimum epoch: a cluster that started below it may not write to the archive. A
+	// cluster restored from the archive sets the field and starts above it, which locks out the old cluster.
+	// The field is 0 if no cluster was replaced.
 	Floor uint64
 	// Epoch is the highest epoch in which a primary has verified its ownership of the archive. Each primary
 	// records its epoch here before it archives commits.
 	Epoch uint64
-	// These fields settle who owns the archive after "lsnode recover", which restarts one node as a separate
-	// cluster with the same ID.
+	// "lsnode recover" restarts one node as a cluster of its own, with the same cluster ID. If the other nodes
+	// are still running, two clusters compete for the archive. These fields decide the winner.
 	//
-	// Recovered and RecoveredAt are the epoch and time of the owner's last such restart, or zero if it had
-	// none.
+	// Recovered and RecoveredAt are the epoch and time of the current owner's last such restart, or zero.
 	//
-	// The Refused field identifies, by its epoch, a restart that was denied the archive because the original
-	// cluster was still working. It is zero if there is none.
+	// If a restarted node lost because the original cluster kept working, the Refused field holds the epoch of
+	// that restart. Otherwise it is zero.
 	Recovered   uint64
 	RecoveredAt time.Time
 	Refused     uint64
@@ -105,8 +104,8 @@ type file struct {
 	Refused     uint64    `json:"refused,omitempty"`
 }
 
-// proofOf returns the HMAC of the cluster ID under key. In cluster.json, it shows that the writer had the
-// cluster's token.
+// proofOf returns the HMAC of the cluster ID under key. The key is derived from the cluster's secret token, so
+// only a holder of that token can compute the result.
 func proofOf(cluster string, key []byte) []byte {
 	h := hmac.New(sha256.New, key)
 	io.WriteString(h, "lsnode 1 archive of cluster "+cluster) //nolint:errcheck // a hash never fails
@@ -177,8 +176,8 @@ func parse(text []byte) (Owner, error) {
 	}, nil
 }
 
-// withProofs returns a copy of o in which the given keys prove ownership of the archive. There is normally one
-// key, and a second while the cluster's secret token is being rotated.
+// withProofs returns a copy of o with new ownership proofs. Each proof is an HMAC of the cluster ID under one
+// of the given keys. There is normally one key, and a second while the cluster's secret token is being rotated.
 func (o Owner) withProofs(keys ...[]byte) Owner {
 	o.proof, o.also = proofOf(o.Cluster, keys[0]), nil
 	if len(keys) > 1 {
@@ -219,11 +218,10 @@ func Claim(ctx context.Context, s store.Store, cluster string, keys ...[]byte) e
 // The Share function starts a rotation of the cluster's secret token. It durably updates cluster.json so that
 // both the old and the new token prove ownership of the archive. The caller passes a key derived from each.
 //
-// It does nothing if the archive has no owner or the new token is already valid. A late retry therefore cannot
-// revive the old token.
+// It does nothing if the archive has no owner or already accepts the new token. A retry after [Retire] has
+// removed the old token therefore cannot add that token back.
 //
-// Before each write, it verifies ownership with [Owner.Check] and runs the callback. An error from either
-// aborts the write.
+// Before each write, it calls [Owner.Check] and still(). An error from either aborts the write.
 func Share(ctx context.Context, s store.Store, cluster string, began uint64, old, next []byte,
 	still func() error) error {
 	return replaceProofs(ctx, s, cluster, began, still, [][]byte{next, old}, func(o Owner) bool { return o.ProvedBy(next) })
@@ -242,11 +240,10 @@ func Retire(ctx context.Context, s store.Store, cluster string, began uint64, ol
 // renewTries limits the compare-and-swap attempts when cluster.json changes concurrently.
 const renewTries = 5
 
-// replaceProofs rewrites cluster.json so that only the given keys prove ownership of the archive. It writes
-// nothing if the archive has no owner, or if the callback named done reports that the change is already made.
+// replaceProofs replaces the ownership HMACs in cluster.json with one for each element of keys. It writes
+// nothing if the archive has no owner, or if done(owner) reports that the change is already made.
 //
-// The caller must prove ownership itself, with one of those keys or with an old key passed as the last
-// argument.
+// The caller must be the owner: one of the existing HMACs must match a key from the keys or known parameter.
 func replaceProofs(ctx context.Context, s store.Store, cluster string, began uint64, still func() error, keys [][]byte,
 	done func(Owner) bool, known ...[]byte) error {
 	var err error
@@ -270,8 +267,8 @@ func replaceProofs(ctx context.Context, s store.Store, cluster string, began uin
 	return err
 }
 
-// The check method returns a [*ForeignError] unless the given cluster owns the archive and one of the keys
-// proves it.
+// Owner.check returns a [*ForeignError] unless the given cluster owns the archive. The cluster ID must match,
+// and one of the keys passed in must reproduce an HMAC stored in o.
 func (o Owner) check(s store.Store, cluster string, keys ...[]byte) error {
 	if o.Cluster == cluster && o.ProvedBy(keys...) {
 		return nil
@@ -288,13 +285,13 @@ func Adopt(ctx context.Context, s store.Store, old Owner, cluster string, key []
 	return write(ctx, s, old, Owner{Cluster: cluster}.withProofs(key))
 }
 
-// write replaces cluster.json by compare-and-swap, after testing that the store supports conditional writes.
+// The write function replaces cluster.json by compare-and-swap, after testing that the store supports
+// conditional writes.
 //
-// An earlier attempt to take over the archive may have succeeded although its response was lost. So a conflict
-// counts as success if the takeover turns out to be complete.
-//
-// A write that records an epoch is the exception. It returns [store.ErrChanged], because another primary may
-// have recorded a different epoch.
+// A write that changes the archive's owner can conflict with its own earlier attempt, if the response to that
+// attempt was lost. Such a conflict counts as success if the intended owner is now stored and next.Epoch is
+// zero. With a nonzero epoch the error wraps [store.ErrChanged], because another primary may have stored a
+// different epoch.
 func write(ctx context.Context, s store.Store, old, next Owner) error {
 	text, err := next.encode()
 	if err != nil {

@@ -11,13 +11,13 @@ type Recovery struct {
 	// Epoch is the epoch in which "lsnode recover" restarted the cluster from a single node.
 	Epoch uint64
 	At    time.Time
-	// The Lived function reports whether this cluster has had a primary ever since the given time, apart from
-	// short interruptions. It is nil if that is unknown.
-	//
-	// A cluster that kept working does not lose the archive to a node that was split off with "lsnode recover".
+	// The Lived callback reports whether this cluster has had a primary ever since the given time, apart from
+	// short interruptions. If so, the cluster keeps its archive even if "lsnode recover" started a rival
+	// cluster at that time. The callback may be nil.
 	Lived func(time.Time) bool
-	// The Joined function reports whether all the named nodes have joined this cluster at or after the given
-	// time. It detects that a split cluster has reunited. It may be nil.
+	// The Joined callback reports whether all the named nodes have joined this cluster at or after the given
+	// time. It is called with the nodes of a rival cluster, to learn whether that rival has merged back into
+	// this one. It may be nil.
 	Joined func(names []string, since time.Time) bool
 }
 
@@ -38,18 +38,18 @@ func (e *BeyondError) Error() string {
 // arbitrate decides who owns the archive after "lsnode recover" has split one node off as a separate cluster.
 // The arguments describe the caller's cluster.
 //
-// The recovered node wins, unless the original cluster kept working all along. Between two recovered nodes, the
-// higher recovery epoch normally wins.
+// The recovered node wins, unless the original cluster has had a primary ever since the split. If two nodes
+// were recovered, the one that restarted in the higher epoch normally wins.
 //
-// The error wraps [ErrOutlived] if the caller loses. If the error is nil or a [*BeyondError], the returned
-// Owner is the content to store in cluster.json.
+// If the caller loses, the error wraps [ErrOutlived]. If it wins, it should store the returned Owner in
+// cluster.json. A winner gets a [*BeyondError] if it must still move to a higher epoch.
 func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	next = o
 	refused := r.Epoch > 0 && r.Epoch == o.Refused
 	switch {
 	case refused && o.joined(r, time.Time{}):
-		// This cluster was locked out of the archive, but the nodes that owned the archive have since joined
-		// it. Lift the lockout once its epoch exceeds the one in cluster.json.
+		// The caller's cluster had lost the archive to a rival, but the rival's nodes have since joined the
+		// caller's cluster. Give the archive back once epoch > o.Epoch.
 		if o.Epoch >= epoch {
 			return o, &BeyondError{o.Epoch}
 		}
@@ -75,12 +75,13 @@ func (o Owner) arbitrate(r Recovery, epoch uint64) (next Owner, err error) {
 	return next, err
 }
 
-// Supersedes reports whether the caller's cluster has lost the archive to a node that "lsnode recover"
-// restarted as a rival cluster. The arguments describe the caller's cluster.
+// Owner.Supersedes reports whether the archive's recorded owner o takes precedence over the caller's cluster,
+// which the arguments describe. The two can be rivals after "lsnode recover".
 //
-// The cluster with the higher recovery epoch wins, but the caller also keeps the archive in two cases:
-//   - Its cluster has been working ever since the rival's recovery.
-//   - All of the rival's nodes have joined its cluster, and it has reached the rival's last epoch.
+// The owner takes precedence if that command restarted it in a higher epoch (o.Recovered > r.Epoch), with two
+// exceptions:
+//   - The caller's cluster has had a primary ever since that restart.
+//   - All of the owner's nodes have joined the caller's cluster, and epoch >= o.Epoch.
 func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	if r.Epoch >= o.Recovered || r.Lived != nil && r.Lived(o.RecoveredAt) {
 		return false
@@ -88,8 +89,9 @@ func (o Owner) Supersedes(r Recovery, epoch uint64) bool {
 	return epoch < o.Epoch || !o.joined(r, o.RecoveredAt)
 }
 
-// The joined method reports whether all nodes listed in cluster.json have joined the local cluster since the
-// given time. It returns false if none are listed or the answer is unknown.
+// Owner.joined reports whether the cluster that owns the archive has merged into the caller's cluster. All of
+// o.Members must have joined at or after the given time. The result is false if o.Members is empty or r.Joined
+// is nil.
 func (o Owner) joined(r Recovery, since time.Time) bool {
 	var names []string
 	for _, m := range o.Members {

@@ -23,19 +23,20 @@ type Policy struct {
 	Snapshot time.Duration
 	// Retention is how far back a database can be restored. Default 720h (30 days).
 	Retention time.Duration
-	// The Detail slice sets, for each compaction level, how long a segment is retained if it has been merged
-	// into a larger one. Deleting it loses no data, but leaves fewer restore points.
+	// Detail[i] is how long a segment of compaction level i is retained if it has been merged into a larger
+	// one. Deleting the small segment loses no data, but leaves fewer restore points.
 	//
 	// The default is 24h for level 0 and 168h for level 1. Levels without an entry use the Retention period.
 	Detail []time.Duration
-	// Grace is the minimum delay between deciding to delete an object and deleting it. It must give running
-	// restores time to finish, and a deposed primary's lease time to expire. Default 10m.
+	// Grace is the minimum delay between deciding to delete an object and deleting it. It must be long enough
+	// for running restores to finish. It must also outlast the primary's lease, so that a deposed primary has
+	// stopped by then. Default 10m.
 	Grace time.Duration
 	// Progress is how often the archiver saves its position in the Raft state. Urgent changes, such as planned
 	// deletions, are saved immediately. Default 10s.
 	Progress time.Duration
-	// SegmentBytes is the amount of page data at which a segment ends early, so that a backlog is uploaded in
-	// parts. Default 64 MiB.
+	// SegmentBytes limits the size of one upload, so that a backlog is uploaded in parts. Once a segment holds
+	// this much page data, further commits go into the next segment. Default 64 MiB.
 	SegmentBytes int64
 	// Test is the interval between test restores, which restore the newest state and discard the output. A
 	// negative value disables them. Default 168h (a week).
@@ -114,16 +115,19 @@ func (p Policy) SweepEvery() time.Duration {
 	return max(least/24, p.Segment)
 }
 
-// catchUp is a multiplier that lets slow uploads work off a backlog. If one upload takes 2 seconds, the next
-// may cover catchUp times as much: 60 seconds of commits.
+// catchUp makes segments larger when uploads are slow, so that a backlog shrinks. A segment may span catchUp
+// times the duration of the previous upload. For example, after a 2-second upload, the next segment may hold 60
+// seconds' worth of commits.
 const catchUp = 30
 
-// Span returns the period of commits that one uploaded segment should cover. It takes the age of the commits
-// and the duration of the previous upload.
+// Policy.Span returns how much time one uploaded segment should cover, from its first commit to its last. The
+// result is at least p.Segment.
 //
-// The period is at least p.Segment. It grows if uploads are slow, so that the archive catches up.
+// The slow parameter is the duration of the previous upload. Slow uploads increase the result, so that the
+// archive catches up.
 //
-// It also grows for commits older than p.Detail, because small segments are not retained that long.
+// The age parameter is the age of the commits. Old commits also increase the result, because small segments are
+// retained only for a limited time (p.Detail).
 func (p Policy) Span(age, slow time.Duration) time.Duration {
 	d := max(p.Segment, catchUp*slow)
 	for l, detail := range p.Detail {

@@ -6,9 +6,9 @@
 // directory, and writers need not cooperate.
 //
 // A probe that finds nothing does not prove that the reader is up to date, because the next segment may be
-// longer than any guess. The proof can come later, when the reader learns the segment's real name. If the
-// failed probe tried that name, the segment did not exist yet. Segments are published in order, so the reader
-// was up to date at the time of that probe.
+// longer than any guess. The proof can come later. Suppose that a name is absent at 12:00:00 and present at
+// 12:00:01. The guess was right, so the next segment did not exist at 12:00:00. Segments are published in
+// order, so the reader was up to date at that time.
 package probe
 
 import (
@@ -64,8 +64,8 @@ type Tail struct {
 	complete time.Time // the reader has seen every segment that existed at this time
 	// The directory's modification time as of the last change that this reader noticed.
 	modified time.Time
-	// The missed field holds file names at which the next segment was sought in vain. If one of them appears
-	// later, the reader was up to date at the time of that search.
+	// The missed field holds the names that were guessed for the next segment but did not exist at missedAt. If
+	// one appears later, the guess was right. That proves that no unseen segment existed at missedAt.
 	missed []string
 	// missedAt is when the last unsuccessful search for the next segment file began.
 	missedAt time.Time
@@ -73,17 +73,17 @@ type Tail struct {
 
 type contextKey struct{}
 
-// Allow returns a context that lets a store find new segments with [Tail.Find] instead of listing the directory
-// r.Prefix.
+// Tail.Allow permits a store to guess the names of new segments instead of listing the directory r.Prefix. It
+// returns a context that carries t. The store retrieves t with [From] and calls [Tail.Find].
 //
-// A context is used because it also reaches a store that is wrapped by another store.
+// A context is used because it passes through store wrappers.
 func (t *Tail) Allow(ctx context.Context, r Request) context.Context {
 	t.request = r
 	return context.WithValue(ctx, contextKey{}, t)
 }
 
-// From returns the Tail that [Tail.Allow] attached to ctx for the given directory. If it returns nil, the store
-// must list the directory.
+// The From function returns the state needed to guess new segment names in the directory prefix. [Tail.Allow]
+// attaches that state to ctx. If the result is nil, the store must list the directory instead of guessing.
 func From(ctx context.Context, prefix string) *Tail {
 	if t, ok := ctx.Value(contextKey{}).(*Tail); ok && t.request.Prefix == prefix {
 		return t
@@ -91,11 +91,11 @@ func From(ctx context.Context, prefix string) *Tail {
 	return nil
 }
 
-// Find looks for new segment files in d by guessing their names. The result starts with Request.Last, followed
-// by the new segments. If ok is false and err is nil, the caller must list the directory instead.
+// Tail.Find looks for new segment files in d by testing candidate names from the [Request] passed to
+// [Tail.Allow]. It returns the newest known segment, followed by the new ones. If ok is false and err is nil,
+// the caller must list the directory instead.
 //
-// The entries argument is the approximate number of files in d. Find uses it to decide whether a listing is
-// cheaper.
+// The entries parameter is the approximate number of files in d. It determines whether a listing is cheaper.
 func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err error) {
 	if time.Since(t.grew) >= MaxIdle || t.request.Guesses > entries/entriesPerGuess {
 		return nil, false, nil
@@ -127,7 +127,8 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 			return nil, false, err
 		}
 	} else if !before.Equal(t.modified) {
-		// The directory has changed, yet no new segment was found. Return false, so that the caller does a full
+		// The directory has changed, but none of the guessed segment names exists. The guesses may be wrong, so
+		// make the caller list the directory. Save the modification time, so that this change causes only one
 		// listing.
 		t.modified = before
 		return nil, false, nil
@@ -136,11 +137,12 @@ func (t *Tail) Find(d Dir, entries int) (found []store.Object, ok bool, err erro
 	return found, true, nil
 }
 
-// Finish ends one poll of the directory. The reader has seen every segment that was published before the
-// returned time.
+// Tail.Finish ends one poll of the directory. Every segment published before the returned time has been found.
 //
-// The arguments are the poll's start time, whether it found new transactions, and whether it is known to have
-// used a full listing.
+// The parameters describe the poll:
+//   - began: its start time.
+//   - grew: true if it found new transactions.
+//   - listed: true if it definitely listed the directory instead of guessing file names.
 func (t *Tail) Finish(began time.Time, grew, listed bool) (complete time.Time) {
 	if grew {
 		t.grew = time.Now()

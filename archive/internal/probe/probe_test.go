@@ -37,8 +37,8 @@ func (d *fakeDir) Existing(keys []string) ([]store.Object, error) {
 	return nil, nil
 }
 
-// TestCompleteOnlyOnEvidence polls a growing directory with a Tail. After each poll, the reader must have seen
-// every file published before the time that Finish returns. That time must also be recent.
+// TestCompleteOnlyOnEvidence polls a growing directory. After each poll, Tail.Finish returns a timestamp. The
+// polls must have found every file published before that timestamp, and the timestamp must be recent.
 func TestCompleteOnlyOnEvidence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const guesses, seed, polls = 8, 1, 2000
@@ -56,8 +56,9 @@ func TestCompleteOnlyOnEvidence(t *testing.T) {
 		for i := range polls {
 			if busy := i%200 < 150; busy && rng.IntN(2) == 0 {
 				for range 1 + rng.IntN(2) {
-					// A segment's file name depends on its length. Occasionally exceed the longest length that
-					// the reader tries, so that only a directory listing finds the file.
+					// Add a segment with a random number of transactions. The reader guesses file names only
+					// for segments of limited size. Occasionally exceed that limit, so that only a directory
+					// listing finds the file.
 					d.add(1 + rng.IntN(guesses+1))
 				}
 			}
